@@ -16,11 +16,15 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// attachRestored gives the restored runs their coldFiles. Files on the same file system are hard-linked into the
-// list's folder, and so are copies in the cache, which are verified in the background. Others are checked (size and
-// digest of the tail), and read in their store until they have been copied in the background, whichever job has
-// written them. Files in packs, which are small, are copied immediately. Runs of the backend heap are rewritten as
-// SSTables, unless a preloader has done that.
+// attachRestored makes the files of the restored runs readable for the cold tier, with as little
+// I/O as possible, because the subtask waits for it:
+//   - A file on the same file system is hard-linked into the list's folder. So is a copy in the
+//     cache, which is then verified in the background.
+//   - A file in a pack is small, and is copied immediately.
+//   - Any other file is checked by its size and the digest of its tail. The cold tier reads it in
+//     its store until it has been copied in the background.
+//   - A run that was written without a cold tier is rewritten as SSTables, unless a preloader has
+//     done that.
 //
 // The caller holds mu, so that the list does not change meanwhile.
 func (l *List) attachRestored(ctx context.Context) (err error) {
@@ -69,7 +73,8 @@ func appendFiles(all []restoredFile, e *entry, files []*coldFile) []restoredFile
 	return all
 }
 
-// filesAs returns the files of e that the subtask needs, at the paths that a run with this id has in the list's folder.
+// filesAs returns the files of e that have keys of the subtask. Their local paths are in the list's
+// folder, and are derived from id.
 func (l *List) filesAs(e *entry, id string) []*coldFile {
 	return l.coldFiles(e.run, func(n int) string { return filepath.Join(l.o.Dir, run.FileName(id, n)) })
 }
@@ -118,8 +123,8 @@ func (l *List) attach(ctx context.Context, e *entry, c *coldFile) error {
 	return c.fetch.begin(ctx)
 }
 
-// link makes a hard link to a file of a restored run at its path, and reports whether that was
-// possible. A file in a pack has no name of its own.
+// link hard-links a file of a restored run to its local path, and reports whether that has
+// succeeded. A file in a pack can't be linked, because it is only a range of an object.
 func (l *List) link(e *entry, c *coldFile) bool {
 	f := e.run.Files[c.n]
 	folder, err := objstore.LocalPath(cmp.Or(e.base, l.o.Store.URL()))
@@ -127,8 +132,8 @@ func (l *List) link(e *entry, c *coldFile) bool {
 		os.Link(filepath.Join(folder, filepath.FromSlash(f.Name)), c.path) == nil
 }
 
-// isRemote reports whether the store at base ("": the job's) is on another device than the list's
-// folder. If it is not, a copy of its files is of no use.
+// isRemote reports whether the store at base is on another device than the list's folder. An empty
+// base means the job's own store. Only the files of a remote store are worth copying.
 func (l *List) isRemote(base string) bool {
 	folder, err := objstore.LocalPath(cmp.Or(base, l.o.Store.URL()))
 	if err != nil {
@@ -164,15 +169,16 @@ func (l *List) copyRestored(ctx context.Context) error {
 	return err
 }
 
-// setCopy makes merges read e from r, its verified copy in the list's folder. A run on the same device is read in its store.
+// setCopy makes merges read e from r, its verified copy in the list's folder. It does nothing if
+// the store of e is on the same device, where reading is just as fast.
 func (l *List) setCopy(e *entry, r run.Run) {
 	if l.isRemote(e.base) {
 		e.copy.Store(&entry{run: r, local: true})
 	}
 }
 
-// preferLinks makes merges read the runs of another job in the cold tier's files, so that a full snapshot
-// succeeds if that job's folder has been deleted.
+// preferLinks makes merges read the runs of another job from the cold tier's local files. A full
+// snapshot then succeeds even if that job's folder has been deleted.
 func (l *List) preferLinks(runs []*entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -183,7 +189,8 @@ func (l *List) preferLinks(runs []*entry) {
 	}
 }
 
-// coldCopy returns a restored run as the cold tier has it in the list's folder, or nil. The caller holds mu.
+// coldCopy returns an entry that reads the restored run e from the cold tier's local files, or nil
+// if there are none. The caller holds mu.
 func (e *entry) coldCopy() *entry {
 	if e.own || len(e.cold) == 0 || e.run.Inline != nil {
 		return nil
@@ -191,8 +198,9 @@ func (e *entry) coldCopy() *entry {
 	return &entry{run: movedTo(e.cold[0].run, e.cold), local: true}
 }
 
-// rewrite writes the entries of a plain run to SSTables in the list's folder: the job had no cold tier when it
-// wrote the run.
+// rewrite writes the entries of a plain run as SSTables in the list's folder. That is necessary if
+// the run was written without a cold tier, because its blocks are then too large for reading single
+// keys.
 func (l *List) rewrite(ctx context.Context, e *entry, id string) (run.Run, error) {
 	from := cmp.Or(e.copy.Load(), e)
 	if from == e && e.run.Inline == nil && l.isRemote(e.base) {

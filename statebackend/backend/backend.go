@@ -17,10 +17,10 @@ type Options struct {
 	Runs ListOptions
 	// Cold allows entries to leave memory for the cold tier. Otherwise all state must fit into Table.Budget.
 	Cold bool
-	// LoadLimit is the size of runs, in bytes, up to which Restore loads them into memory although
-	// there is a cold tier; 0: 8 MiB.
+	// LoadLimit is the total size of the restored runs, in bytes, up to which Restore loads them into
+	// memory although there is a cold tier. The default is 8 MiB.
 	LoadLimit int64
-	// Preloader has preloaded state for Restore, which closes it; nil: none.
+	// Preloader has state that was preloaded for Restore, or is nil. Restore closes it.
 	Preloader *Preloader
 }
 
@@ -29,16 +29,18 @@ type Backend struct {
 	store     *table.Store
 	list      *List
 	cuts      *Cuts
-	cold      *Cold // nil: none
+	cold      *Cold // nil if all state must fit into memory
 	loadLimit int64
-	preloader *Preloader // until Restore; nil: none
+	preloader *Preloader // see Options.Preloader; nil after Restore
 
-	hand int // next bundle to evict
-	// freedNothing is the number of bundles in a row whose eviction freed nothing. After two rounds of
-	// all bundles (the first only resets the marks of used entries) everything is in a cut that is
-	// being written.
+	// hand is the hand of the clock algorithm: the next bundle to evict.
+	hand int
+	// freedNothing counts the consecutive evictions that have freed no memory. A first round over all
+	// bundles may only clear the marks of recently used entries. If a second round frees nothing
+	// either, all entries are dirty and wait for a cut, so Advance stops asking to be called again.
 	freedNothing int
-	// evictedTo is the memory after the last eviction; 0: none since loading began.
+	// evictedTo is the table's memory after the last eviction, or 0 if entries may be loaded again;
+	// see hasRoom.
 	evictedTo int64
 	expiry    expiry
 }
@@ -60,7 +62,7 @@ func New(o Options) (*Backend, error) {
 	return b, nil
 }
 
-// Store holds the state; handles are declared in it before Restore.
+// Store returns the table with the state. The subtask declares its states in it before Restore.
 func (b *Backend) Store() *table.Store { return b.store }
 
 // Restore takes over the entries of this subtask's key groups from the runs of the old subtasks. It
@@ -83,7 +85,7 @@ func (b *Backend) Restore(ctx context.Context, from []statebackend.Restored) err
 		}
 	}
 	switch {
-	case !b.loadsUpFront(b.list.Bytes()): // also if all entries are loaded: the preloader's files are taken over now
+	case !b.loadsUpFront(b.list.Bytes()): // even with preloaded entries, so that the preloaded files are taken over
 		b.list.markUnverified()
 		if err := b.cold.Open(ctx); err != nil {
 			return err
@@ -98,7 +100,7 @@ func (b *Backend) Restore(ctx context.Context, from []statebackend.Restored) err
 		if err := b.list.Read(ctx, b.store.Load); err != nil {
 			return fmt.Errorf("load keyed state: %w", err)
 		}
-		if b.store.ColdTraffic().Evictions > 0 { // not all timers fit, so the backend counts as Spilled
+		if b.store.ColdTraffic().Evictions > 0 { // some timers did not fit, so the cold tier is needed
 			if err := b.cold.Open(ctx); err != nil {
 				return err
 			}
@@ -108,7 +110,8 @@ func (b *Backend) Restore(ctx context.Context, from []statebackend.Restored) err
 	return nil
 }
 
-// releasePreloader closes the preloader in the background: removing files takes time.
+// releasePreloader closes the preloader. It does so in the background, because removing files would
+// delay the start of the subtask.
 func (b *Backend) releasePreloader() {
 	s := b.preloader
 	b.preloader, b.list.preloader = nil, nil
@@ -119,32 +122,39 @@ func (b *Backend) releasePreloader() {
 	})
 }
 
-// Freeze begins a snapshot of the state as it is now.
+// Freeze begins a snapshot of the state as it is now. Changes after the call are not a part of the
+// snapshot, so the subtask may continue with the records after the barrier.
 func (b *Backend) Freeze(id stream.CheckpointID) (statebackend.Snapshot, error) {
 	return b.cuts.Freeze(id, false)
 }
 
-// FreezeLast is Freeze for the checkpoint of a stop, during which the job's output pauses. It writes
-// only the changes, and leaves merges to the job that continues.
+// FreezeLast is Freeze for the checkpoint of a stop. The job's output pauses until that checkpoint
+// completes, so the snapshot writes only the changes, and leaves merges to the job that continues
+// from it.
 func (b *Backend) FreezeLast(id stream.CheckpointID) (statebackend.Snapshot, error) {
 	return b.cuts.Freeze(id, true)
 }
 
-// sweepSlice entries are checked for expiry in ~20 µs.
+// sweepSlice is the number of entries that one call of Advance checks for expiry, which takes about
+// 20 µs.
 const sweepSlice = 8192
 
-// Advance does a slice of background work: it copies up to budget frozen entries, notes which cuts
-// have become durable or failed, evicts bundles if memory is over its budget, or else loads entries
-// from the cold tier, and clears expired entries. busy reports whether there is more to do immediately.
+// Advance does a small slice of background work, and reports whether more is ready to be done. The
+// subtask calls it between batches of records, because only its goroutine may use the table.
+//
+// It copies up to budget frozen entries, and applies the results of cuts that have become durable
+// or have failed. Once all frozen entries are copied, it evicts a bundle if memory is over its
+// budget, or else loads entries from the cold tier. It also removes expired entries.
 func (b *Backend) Advance(budget int) (busy bool) {
 	copied := b.store.CopyFrozen(budget)
 	b.cuts.Resolve()
 	var err error
-	if b.Spilled() { // otherwise all entries are in memory, and the next cut repairs the list
+	if b.Spilled() { // if all entries are in memory, the next cut repairs the damage instead
 		err = b.list.Damaged()
 	}
-	// A scan of files that are being downloaded would fetch them twice, and records would wait for each read.
-	// LoadTimers reads only the timers that are due meanwhile, and waits for none.
+	// The cold tier is not scanned during a download. A scan would read the same files from the store
+	// a second time, and records would wait for each read. LoadTimers is the exception: during a
+	// download it reads only due timers, and never waits for the store.
 	loading, scans := false, b.Spilled() && !b.list.downloading.Load()
 	if scans {
 		b.cold.prefetched.clear()
@@ -170,8 +180,8 @@ func (b *Backend) Advance(budget int) (busy bool) {
 	return !copied || loading || compacting || b.store.Sweep(sweepSlice) || b.overBudget() && b.freedNothing < 2*b.store.Bundles()
 }
 
-// Failed gives up a snapshot that will not be acked. Unless its run is durable already, the keys of
-// its cut are dirty again.
+// Failed gives up a snapshot that will not be acked. If its run has not entered the list, the keys
+// of its cut become dirty again, so that the next cut has those changes.
 func (b *Backend) Failed(s statebackend.Snapshot) {
 	s.(*Snapshot).Fail()
 	b.Advance(0)
@@ -180,9 +190,10 @@ func (b *Backend) Failed(s statebackend.Snapshot) {
 // Spilled reports whether the cold tier is open.
 func (b *Backend) Spilled() bool { return b.cold != nil && b.cold.IsOpen() }
 
-// StopUploads returns once the backend can create no more objects in the store. Unlike Close, it does
-// not wait for merges or for the removal of local files. No Finish may be running, and only Close
-// may follow.
+// StopUploads returns once the backend can create no more objects in the store. The subtask must
+// wait for that before it reports its end, or an object could appear after the coordinator's last
+// search for orphans (I13). Unlike Close, StopUploads does not wait for merges or for the removal
+// of local files. No Finish may be running, and only Close may follow.
 func (b *Backend) StopUploads() { b.list.stopUploads() }
 
 // Close closes the run list. Its files stay in their folder, which the caller removes later: removing

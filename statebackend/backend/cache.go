@@ -14,59 +14,65 @@ import (
 )
 
 // Cache keeps the files of a worker's checkpoints on the local disk, so that a restart, a rescale
-// or an upgrade does not download them. It also has the files that preloaders have preloaded, and
-// it limits the worker's downloads and verifications. Any goroutine may use it.
+// or an upgrade does not have to download them. It also has the files of preloaders, and it limits
+// the worker's downloads and verifications. Any goroutine may use it.
 //
-// Its files are hard links of those in the folders of lists and preloaders, named by digest and key
-// groups, so they take space only once these have dropped them. A list verifies what it takes, and so
-// no failure of the cache has a worse effect than a download.
+// The cache's files are hard links to the files of run lists and preloaders, so they take extra
+// space only after their owners have removed them. Each is named by its digest and its key groups.
+// A list verifies each file that it takes from the cache (I20), so a fault of the cache costs at
+// most a download.
 type Cache struct {
-	dir       string        // "": no files are kept
+	dir       string        // "" if the cache keeps no files
 	downloads chan struct{} // a token for each file that a list is copying in the background
-	pieces    chan []byte   // a buffer, or nil for one, for each request in flight
-	preloads  chan struct{} // a token for each file of several pieces that a preloader is downloading
-	fewPieces chan []byte   // like pieces, for preloaders beside running subtasks
+	pieces    chan []byte   // a buffer for each download request in flight; nil ones are allocated on use
+	preloads  chan struct{} // a token for each large file that a preloader is downloading
+	fewPieces chan []byte   // like pieces, for preloaders in a worker that also runs subtasks
 	verifying chan struct{} // a token for the one list that is verifying files in the background
 
 	prefetches chan struct{} // a token for each request of a cold tier in flight; see prefetch.go
 	background background    // limits the downloads of standby copies
 
 	mu                sync.Mutex
-	own               map[string][]*keptCopy  // those in dir, by digest
-	found             map[string][]cachedCopy // those in dir and beside it, by digest; nil: not listed yet
-	newest, completed stream.CheckpointID     // of acks and of Trim
+	own               map[string][]*keptCopy  // the files in dir, by digest
+	found             map[string][]cachedCopy // the files in dir and its sibling folders, by digest; nil until listed
+	newest, completed stream.CheckpointID     // the newest checkpoint that was acked, and that Trim was told of
 	dropped           int                     // number of files dropped so far, for their temporary names
 }
 
-// cachedCopy is a copy of a file that has its keys in some key groups; see run.Part.
+// cachedCopy is a local copy of a file, or of the part of a file that has some key groups; see
+// run.Part.
 type cachedCopy struct {
 	path   string
 	groups stream.KeyGroupRange
 }
 
-// keptCopy is a copy in the cache's folder. It stays while a restore may need it, or a preloader
-// has a reference to it.
+// keptCopy is a copy in the cache's own folder. It stays there while a restore may need it, or
+// while a preloader has a reference to it.
 type keptCopy struct {
 	cachedCopy
 	digest string
 	refs   int
-	// needed says that a restore may need it. first and last are then the checkpoints whose acks have
-	// listed its file. A restored file begins at 0.
+	// needed says that a restore may need the copy. first and last are then the first and the last
+	// checkpoint whose acks have listed its file. For a restored file, first is 0.
 	needed      bool
 	first, last stream.CheckpointID
 }
 
 const (
-	// pieceSize is the size of a request, and maxPieces the number in flight. With 50 ms for a request
-	// and 80 MB/s for a connection, as S3 has, a worker gets 400 MiB/s from 32 MiB of buffers.
+	// pieceSize is the size of one download request, and maxPieces is the number of requests in
+	// flight. With a latency of 50 ms and 80 MB/s for each connection, as on S3, a worker downloads
+	// 400 MiB/s with 32 MiB of buffers.
 	pieceSize = 2 << 20
 	maxPieces = 16
-	// maxDownloads is more than maxPieces, because most files are small and begin with a round trip.
+	// maxDownloads is the number of files that a worker downloads at the same time. It exceeds
+	// maxPieces because most files are small, and opening each takes a round trip.
 	maxDownloads = 32
-	// maxPreloads large files keep all pieces in flight. More would only arrive later, and a preload
-	// that is ended loses the files that it has begun.
+	// maxPreloads is the number of large files that are preloaded at the same time, which is enough to
+	// keep all requests in flight. With more, each file would arrive later, and an interrupted preload
+	// would lose more unfinished files.
 	maxPreloads = 4
-	// pendingAcks is the number of checkpoints whose files stay although none has completed yet.
+	// pendingAcks is the number of the newest acks whose files are kept although their checkpoints
+	// have not completed.
 	pendingAcks = 4
 )
 
@@ -97,7 +103,8 @@ func (c *Cache) Refresh() {
 	c.found = nil
 }
 
-// copiesOf returns the copies of the file with that digest that have the groups, the cache's own first.
+// copiesOf returns the local copies of the file with this digest that cover the given key groups.
+// The copies in the cache's own folder come first.
 func (c *Cache) copiesOf(digest []byte, groups stream.KeyGroupRange) (all []cachedCopy) {
 	key := hex.EncodeToString(digest)
 	c.mu.Lock()
@@ -130,8 +137,9 @@ func listCopies(root string) map[string][]cachedCopy {
 	return found
 }
 
-// Reclaimable returns the bytes of the files that only the caches of other workers have. These give
-// them up when the disk is nearly full, or their TaskManager does if they have ended.
+// Reclaimable returns the size of the files that only the caches of other workers refer to. That
+// space counts as available: each worker deletes such files when the disk is nearly full, and the
+// TaskManager deletes those of workers that have ended.
 func (c *Cache) Reclaimable() (bytes int64) {
 	if c.dir == "" {
 		return 0
@@ -147,7 +155,8 @@ func (c *Cache) Reclaimable() (bytes int64) {
 	return bytes
 }
 
-// add keeps x, a copy of a restored file, as long as a file of the newest checkpoint.
+// add puts x, a copy of a restored file, into the cache. It stays for as long as the files of the
+// newest checkpoint do.
 func (c *Cache) add(digest []byte, x cachedCopy) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -161,8 +170,8 @@ func (c *Cache) restored(k *keptCopy) {
 	k.needed, k.first, k.last = true, 0, max(k.last, c.newest, c.completed)
 }
 
-// acquire keeps x until release is called with the result, whichever checkpoints complete. The
-// result is nil if x can't be kept.
+// acquire puts x into the cache and returns a reference to it. The copy stays until release is
+// called, whichever checkpoints complete meanwhile. The result is nil if the cache can't keep x.
 func (c *Cache) acquire(digest []byte, x cachedCopy) *keptCopy {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -194,9 +203,10 @@ func (c *Cache) has(k *keptCopy) bool {
 	return slices.Contains(c.own[k.digest], k)
 }
 
-// KeepPreloaded makes the files that preloaders have acquired outlast these, as the files of a
-// restore would. It precedes a restore, which may have other key groups than any preloader, and the
-// end of the worker.
+// KeepPreloaded keeps the preloaded files in the cache after their preloaders have released them,
+// as if a restore had used them. It is called before a restore, whose subtasks may have other key
+// groups than any preloader. It is also called before the worker ends, so that the next worker
+// finds the files.
 func (c *Cache) KeepPreloaded() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -209,8 +219,8 @@ func (c *Cache) KeepPreloaded() {
 	}
 }
 
-// listed notes that the ack of checkpoint id lists a file. path is where the list has all of it; "":
-// the file is a restored one.
+// listed records that the ack of checkpoint id lists the file with this digest. If path is not "",
+// it names a complete local copy, which is added to the cache.
 func (c *Cache) listed(id stream.CheckpointID, digest []byte, path string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -228,8 +238,8 @@ func (c *Cache) listed(id stream.CheckpointID, digest []byte, path string) {
 	}
 }
 
-// link gives x a name in the cache, unless a copy of the same part has that name. It returns nil if
-// that fails. The caller holds mu.
+// link hard-links x into the cache's folder, unless the cache has a copy of the same part already.
+// It returns the cache's copy, or nil if the link fails. The caller holds mu.
 func (c *Cache) link(digest []byte, x cachedCopy) *keptCopy {
 	if c.dir == "" {
 		return nil
@@ -247,8 +257,10 @@ func (c *Cache) link(digest []byte, x cachedCopy) *keptCopy {
 	return k
 }
 
-// drop takes k out of the cache, and returns the path for removeDropped. It only renames the file,
-// because freeing it takes milliseconds, and its name may be given again meanwhile. The caller holds mu.
+// drop takes k out of the cache, and returns a path that the caller passes to removeDropped after
+// unlocking. Removing a large file takes milliseconds, which is too long under the lock. drop
+// renames the file, because a new copy may get its old name before the removal. The caller holds
+// mu.
 func (c *Cache) drop(k *keptCopy) string {
 	i := slices.Index(c.own[k.digest], k)
 	if i < 0 {
@@ -259,7 +271,7 @@ func (c *Cache) drop(k *keptCopy) string {
 	}
 	c.dropped++
 	path := filepath.Join(c.dir, fmt.Sprint("dropped.", c.dropped))
-	if os.Rename(k.path, path) != nil { // a new name may need room on the disk
+	if os.Rename(k.path, path) != nil { // even a rename can fail on a full disk
 		return k.path
 	}
 	return path
@@ -274,7 +286,8 @@ func removeDropped(paths ...string) {
 	}
 }
 
-// discard removes the links to the file at path, a damaged copy of the file with that digest.
+// discard is called if the file at path is a damaged copy of the file with this digest. It removes
+// all links to that copy from the cache, so that no later restore takes it.
 func (c *Cache) discard(digest []byte, path string) {
 	key := hex.EncodeToString(digest)
 	var damaged []string
@@ -300,10 +313,12 @@ func sameFile(a, b string) bool {
 	return errA == nil && errB == nil && os.SameFile(x, y)
 }
 
-// Trim removes the files that a restore is unlikely to need: all but those of the last completed
-// checkpoint and of the next few, and those that preloaders have acquired. completed is a
-// checkpoint that has just completed; 0: one was aborted. If the disk is nearly full, only the
-// files of the newest ack stay, which the lists have anyway, and those of preloaders.
+// Trim removes the files that a restore is unlikely to need. completed is a checkpoint that has
+// just completed, or 0 if a checkpoint was aborted.
+//
+// Trim keeps the files of the last completed checkpoint, those of the newest few acks, and those
+// that preloaders refer to. If the disk is nearly full, it keeps only the preloaders' files and
+// those of the newest ack, which take no extra space because the run lists have them too.
 func (c *Cache) Trim(completed stream.CheckpointID, nearlyFull bool) {
 	var unused []*keptCopy
 	var paths []string

@@ -8,14 +8,17 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// This file has the first state of a fetch, in which its path is a link to a copy in the cache.
+// This file implements the state "cached" of a fetch, in which its path is a link to an unverified
+// copy in the cache.
 //
-// The cold tier reads such a copy before it has been verified. That is as safe as reading the list's
-// own files: package run compares the digest of the tail, which has the index, and the checksum of each
-// block. If that fails, the copy is discarded and the read is repeated in the store, where the file
-// stays because its run is pinned. Merges and repairs read only verified copies.
+// The cold tier reads such a copy before it has been verified. That is as safe as reading the
+// list's own files, because package run checks the digest of the file's tail, which has the index,
+// and the checksum of each block. If a check fails, the copy is discarded and the read is repeated
+// in the store. The file is still there, because its run is pinned. Merges and repairs read only
+// verified copies.
 
-// linkCached links a copy in the cache that has the part to path, if there is one.
+// linkCached looks in the cache for a copy that covers the needed key groups, and links it to the
+// fetch's path.
 func (f *fetch) linkCached() {
 	for _, x := range f.l.o.Cache.copiesOf(f.file().Digest, f.groups) {
 		if os.Link(x.path, f.path) == nil {
@@ -27,7 +30,7 @@ func (f *fetch) linkCached() {
 	}
 }
 
-// readCached reads the cached copy; ok is false if there is none, or no unverified one.
+// readCached reads from the unverified copy. ok is false if the fetch is not in the state "cached".
 func (f *fetch) readCached(p []byte, off int64) (n int, ok bool, err error) {
 	if !f.cached.Load() {
 		return 0, false, nil
@@ -40,8 +43,9 @@ func (f *fetch) readCached(p []byte, off int64) (n int, ok bool, err error) {
 	return n, ok, err
 }
 
-// verifyCached reads all of the cached copy through the reader that pace returns. It reports whether
-// the part has arrived by that. Otherwise the copy has been discarded, unless ctx has ended.
+// verifyCached verifies the whole cached copy, and returns true if it is intact. The fetch is then
+// finished. A damaged copy is discarded, unless ctx has ended. pace wraps the reader to limit its
+// rate.
 func (f *fetch) verifyCached(ctx context.Context, pace func(objstore.Reader) objstore.Reader) (arrived bool) {
 	if !f.cached.Load() {
 		return false
@@ -70,7 +74,8 @@ func (f *fetch) verifyCached(ctx context.Context, pace func(objstore.Reader) obj
 	return true
 }
 
-// unpaced is the argument of verifyCached for a caller that waits for the result.
+// unpaced does not limit the rate of r. It is passed to verifyCached if somebody waits for the
+// result.
 func unpaced(r objstore.Reader) objstore.Reader { return r }
 
 // discard gives up the cached copy, if there is one, because reading it has failed with cause.

@@ -18,35 +18,37 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// Cold is the cold tier: it reads single keys and ranges from the files of the list. It implements table.ChunkedCold,
-// and belongs to the mailbox goroutine.
+// Cold is the cold tier: it reads single keys and ranges from the files of the run list. It
+// implements table.ChunkedCold. Only the mailbox goroutine may use it.
 //
-// It reads the list as it was at the last Cuts.Resolve. So it has the runs of the resolved cuts and of no later
-// one, which partial lists in the table rely on. The files of a run that leaves the list stay on the local disk
-// until then.
+// It reads the list as it was at the last Cuts.Resolve, and not the current list. For a list state,
+// the table may have only the elements that were appended since the last durable cut, and reads the
+// earlier ones here. If the cold tier saw the run of a cut before the table knew it to be durable,
+// those elements would appear twice. The files of a run that leaves the list therefore stay on the
+// local disk until the next Cuts.Resolve.
 type Cold struct {
 	l       *List
-	budget  func() int64 // of the table, in bytes; 0: no limit
+	budget  func() int64 // returns the table's memory budget in bytes, or 0 for no limit
 	open    bool
-	version uint64   // of the list that is read
-	entries []*entry // that list
+	version uint64   // the value of List.version for entries
+	entries []*entry // the runs that the tier reads
 
 	// buckets divide the subtask's key groups evenly. Each has the files with keys in it, oldest run first.
 	buckets [256][]*coldFile
 	shift   int // a bucket is 1<<shift key groups
 
-	indexBytes atomic.Int64 // of the indexes on the heap: small ones, and those that could not be mapped
+	indexBytes atomic.Int64 // size of the indexes on the heap: small ones, and those that could not be mapped
 	unmapped   atomic.Bool  // an index could not be mapped
 
 	readers    [readers]keyReader
-	found      []found // of GetMany
+	found      []found // reused for the results of GetMany
 	slow       int     // number of calls of GetMany in a row that seem to have waited for the disk
 	scan, walk rangeReader
-	blocks     run.BlockCache // of scan
+	blocks     run.BlockCache // caches the blocks that Scan reads
 
 	downloads  downloadOrder // any goroutine may use it
 	prefetched prefetched
-	end        []byte // scratch of PrefetchRange
+	end        []byte // a reused buffer of PrefetchRange
 }
 
 // Cold returns the list's cold tier.
@@ -55,14 +57,16 @@ func (l *List) Cold() *Cold { return &l.cold }
 // IsOpen reports whether Open was called. Until then the tier has no entries.
 func (c *Cold) IsOpen() bool { return c.open }
 
-// Open makes the files of all runs available on the local disk (attach.go). No file is read before a key is.
+// Open attaches the files of all runs (attach.go), so that the tier can read them. It reads no
+// entries, so its duration hardly depends on the size of the state.
 func (c *Cold) Open(ctx context.Context) error {
 	l := c.l
 	l.spilled.Store(true)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.attachRestored(ctx); err != nil {
-		// The files that were attached may have a preloader's mapped indexes.
+		// The files that were attached before the error may own mapped indexes of a preloader, so they
+		// must be closed.
 		return fmt.Errorf("open the cold tier: %w", errors.Join(err, closeCold(l.mu.entries)))
 	}
 	for (l.o.Range.Size()-1)>>c.shift >= len(c.buckets) {
@@ -93,7 +97,7 @@ func (c *Cold) follow() {
 		left = append(left, e.cold...)
 	}
 	if len(left) > 0 {
-		l.removing.Go(func() { // it takes milliseconds for a large file
+		l.removing.Go(func() { // in the background, because removing a large file takes milliseconds
 			for _, f := range left {
 				f.remove()
 			}
@@ -127,10 +131,11 @@ func (c *Cold) filesAt(key []byte) []*coldFile {
 }
 
 const (
-	// CacheShare is the memory for the cached blocks of a cold tier and for its indexes on the heap, as
-	// a part of its table's budget.
+	// CacheShare is the fraction of the table's budget that a cold tier may use for cached blocks and
+	// for indexes on the heap.
 	CacheShare = 0.2
-	// minCacheBytes hold the blocks of some hundred scans, however small the budget is.
+	// minCacheBytes is the size of the block cache however small the budget is. It is enough for a few
+	// hundred scans.
 	minCacheBytes = 8 << 20
 )
 
@@ -139,8 +144,8 @@ func (c *Cold) cacheLimit() int64 {
 	return max(minCacheBytes, int64(CacheShare*float64(cmp.Or(c.budget(), 1<<50)))) - c.indexBytes.Load()
 }
 
-// index returns the index of f. The first call reads and maps it, and it stays until f is closed.
-// The goroutines of GetMany call it, too.
+// index returns the index of f. The first call reads and maps the index, which then stays mapped
+// until f is closed. It may be called concurrently, by the goroutines of GetMany.
 func (c *Cold) index(f *coldFile) (*run.Index, error) {
 	if x := f.index.Load(); x != nil {
 		return x, nil
@@ -162,7 +167,8 @@ func (c *Cold) index(f *coldFile) (*run.Index, error) {
 	return x, nil
 }
 
-// mapAgain maps the indexes for which that has failed, until it fails again.
+// mapAgain tries again to map the indexes that had to stay on the heap. It stops at the first
+// failure.
 func (c *Cold) mapAgain() {
 	if !c.unmapped.Load() {
 		return
@@ -191,7 +197,7 @@ type keyReader struct {
 	cursor   run.Cursor
 	probe    run.Probe
 	operands [][]byte
-	values   []byte // of GetMany
+	values   []byte // the values that getAll has found
 }
 
 // Get implements table.Cold.
@@ -250,7 +256,8 @@ func (c *Cold) GetNewest(dst, key []byte) (first []byte, whole, ok bool, err err
 	return append(dst, e.Value...), e.Kind == run.KindSet && e.Rest == 0, true, nil
 }
 
-// beginProbe sets the key of r.probe, and returns the files that may have it, oldest run first.
+// beginProbe prepares r to test key against Bloom filters, and returns the files that may have the
+// key, oldest run first.
 func (c *Cold) beginProbe(r *keyReader, key []byte) []*coldFile {
 	files := c.filesAt(key)
 	r.probe.Reset(key)
@@ -261,8 +268,9 @@ func (c *Cold) beginProbe(r *keyReader, key []byte) []*coldFile {
 	return files
 }
 
-// newest returns the entry of key, or its first chunk, in the newest of files that has one, and the
-// files before that. It follows beginProbe.
+// newest searches files from the newest to the oldest, and returns the first entry that it finds
+// for key. For a long value that is its first chunk. It also returns the files that are older than
+// the one with the entry. beginProbe must have been called for key.
 func (c *Cold) newest(r *keyReader, files []*coldFile, key []byte) (e run.Entry, older []*coldFile, ok bool, err error) {
 	group := statebackend.GroupOf(key)
 	for i, f := range slices.Backward(files) {
@@ -287,8 +295,9 @@ func (c *Cold) newest(r *keyReader, files []*coldFile, key []byte) (e run.Entry,
 	return e, nil, false, nil
 }
 
-// get looks for key from the newest run to the oldest, and joins operands as run.Merge does. If the
-// value is long, ok is true but nothing is appended.
+// get appends the value of key to dst. It searches from the newest run to the oldest, and joins the
+// appended elements of a list as run.Merge does. If the value is too long to read in one piece, ok
+// is true but nothing is appended.
 func (c *Cold) get(r *keyReader, dst, key []byte) (value []byte, ok bool, err error) {
 	clear(r.operands)
 	r.operands = r.operands[:0]
@@ -319,16 +328,18 @@ func (c *Cold) get(r *keyReader, dst, key []byte) (value []byte, ok bool, err er
 }
 
 const (
-	// readers is the number of goroutines that read the keys of a GetMany while reads of local files are slow.
-	// There are more of them than CPUs, because they wait.
+	// readers is the number of goroutines among which GetMany divides its keys while reads are slow.
+	// It may exceed the number of CPUs, because these goroutines mostly wait for the disk.
 	readers = 4
-	// minShare is the least number of local keys that a goroutine reads: for fewer, starting one does not pay.
+	// minShare is the minimum number of keys for one goroutine. For fewer keys, starting the goroutine
+	// costs more than it saves.
 	minShare = 4
-	// slowRead is the time for a key from which reads count as slow. It is between that of a block in the
-	// operating system's cache, 2 to 5 µs, and that of a fast disk.
+	// slowRead is the time per key above which a call of GetMany counts as slow. It lies between a
+	// read from the operating system's cache, 2 to 5 µs, and a read from a fast disk.
 	slowRead = 40 * time.Microsecond
-	// slowCalls in a row must be slow, because a single one may have waited for a CPU. So may the
-	// goroutines on a busy host, and therefore every probeEvery-th call tries without them.
+	// slowCalls is the number of consecutive slow calls after which GetMany reads in parallel. A
+	// single slow call may only have waited for a CPU. On a busy host, parallel reads can look slow
+	// for the same reason, so every probeEvery-th call reads sequentially again.
 	slowCalls  = 3
 	probeEvery = 32
 )
@@ -385,7 +396,8 @@ func (c *Cold) getAll(r *keyReader, keys [][]byte, to []found) (err error) {
 	return nil
 }
 
-// NextTimerIndex implements table.RestoredCold. A run that replaces others meanwhile has their timers, and is read too.
+// NextTimerIndex implements table.RestoredCold. If a merge replaces runs between two calls, no
+// timer is missed: the merged run has their timers, and its index is returned too.
 func (c *Cold) NextTimerIndex() (x table.TimerIndex, groups stream.KeyGroupRange, ok bool, err error) {
 	for _, e := range c.entries {
 		if i := slices.IndexFunc(e.cold, func(f *coldFile) bool { return !f.timersKnown }); i >= 0 {

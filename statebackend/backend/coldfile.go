@@ -13,33 +13,35 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// coldFile is a file of a run as the cold tier reads it. It implements objstore.Reader. It is opened by the first
-// read, so a restore takes the same time for any size.
+// coldFile is a file of a run as the cold tier reads it. It implements objstore.Reader. The file is
+// opened by the first read, so the time of a restore does not depend on its size.
 //
-// The file is in the list's folder or, until it has been copied, in the store (copying.go). Until then its run
-// stays in the list, because files of runs that are not listed are deleted, and so is the snapshot of another job
-// once no checkpoint lists any of its files.
+// The file is in the list's folder, or in the store until it has been copied (copying.go). While it
+// is read in the store, its run must stay in the list. The coordinator deletes the files that no
+// checkpoint lists, and the snapshot of another job may be deleted once no checkpoint lists any of
+// its files (I45).
 type coldFile struct {
-	groups   stream.KeyGroupRange // of the keys that count
+	groups   stream.KeyGroupRange // the key groups of the file that belong to this subtask
 	index    atomic.Pointer[run.Index]
-	from, to []byte     // the keys that count: [from, to)
+	from, to []byte     // the keys of the file that belong to this subtask: [from, to)
 	indexing sync.Mutex // held while index is read, so that the goroutines of GetMany read it once
 
 	run   run.Run
 	n     int      // the file's number in run
-	path  string   // where the file is or will be; "": the run is inline
-	local openFile // at path
-	fetch *fetch   // brings the file to path; nil: it has been there from the start
+	path  string   // the local path, where the file is or will be; "" if the run is inline
+	local openFile // the file at path
+	fetch *fetch   // brings the file to path; nil if the file was local from the start
 
-	timers      atomic.Pointer[run.TimerIndex] // that a preloader has read; nil: none
+	timers      atomic.Pointer[run.TimerIndex] // the timer index that a preloader has read, or nil
 	timersKnown bool                           // Cold.NextTimerIndex has returned its index
 
-	prefetched atomic.Pointer[prefetched] // of the tier; nil: nothing was ever requested
-	extents    []*extent                  // by offset; guarded by prefetched.mu
-	requests   sync.WaitGroup             // of extents
+	prefetched atomic.Pointer[prefetched] // the tier's prefetched blocks; nil until one is requested
+	extents    []*extent                  // the file's prefetched ranges, by offset; guarded by prefetched.mu
+	requests   sync.WaitGroup             // counts the running requests for extents
 }
 
-// coldFiles returns the files of r that have keys of the subtask, with the path that path returns for each.
+// coldFiles returns the files of r that have keys of the subtask. The function path gives the local
+// path of the file with each number.
 func (l *List) coldFiles(r run.Run, path func(n int) string) (files []*coldFile) {
 	visible, ok := r.Visible.Intersect(l.o.Range)
 	if !ok {
@@ -65,14 +67,15 @@ func (l *List) localFiles(r run.Run) []*coldFile {
 	return l.coldFiles(r, func(n int) string { return filepath.Join(l.o.Dir, r.Files[n].Base()) })
 }
 
-// covers reports whether key, which is of that group, counts if the file has it.
+// covers reports whether key, which is in the given key group, lies in the part of f that belongs
+// to this subtask. After a rescale, a file also has keys of other subtasks.
 func (f *coldFile) covers(group stream.KeyGroup, key []byte) bool {
 	return f.groups.Contains(group) && (group > f.groups.First || bytes.Compare(key, f.from) >= 0) &&
 		(group < f.groups.Last || bytes.Compare(key, f.to) < 0)
 }
 
-// maxOpenFiles is the number of files that all cold tiers of a process keep open. Others are opened for each read,
-// which takes as long as the read.
+// maxOpenFiles is the number of files that all cold tiers of a process keep open. Each further file
+// is opened and closed for every read, which about doubles the time of that read.
 const maxOpenFiles = 1024
 
 var openFiles atomic.Int32
@@ -122,7 +125,8 @@ func (f *coldFile) ReadAt(p []byte, off int64) (int, error) {
 // Size implements objstore.Reader. If the file is shorter, reading its tail fails.
 func (f *coldFile) Size() int64 { return f.run.Files[f.n].Size }
 
-// Close implements io.Closer. Only the tier calls it, when no read is running but those of extents.
+// Close implements io.Closer. It waits for running prefetches. Only the cold tier calls it, when no
+// other read of the file is running.
 func (f *coldFile) Close() error {
 	f.requests.Wait()
 	err := f.local.close()

@@ -15,9 +15,10 @@ type rangeReader struct {
 	sources []run.Source
 	merged  run.Merged
 
-	from, to []byte // of the range; the cursors refer to them
+	from, to []byte // the bounds of the range; the cursors refer to these slices
 	limit    []byte // end of the range in the bucket that is being read
-	// next is the key at which the last call was told to stop, and value its value; empty: none.
+	// next and value are the entry at which the last callback has stopped, so that Walk can continue
+	// there without a seek. next is empty if there is no such entry.
 	next, value []byte
 }
 
@@ -36,7 +37,7 @@ func (c *Cold) Scan(prefix, from []byte, f func(key, value []byte) bool) error {
 // appendSuccessor appends the smallest key that is greater than all keys with the prefix.
 func appendSuccessor(dst, prefix []byte) []byte {
 	n := len(prefix)
-	for prefix[n-1] == 0xff { // a state id has another byte
+	for prefix[n-1] == 0xff { // this ends within the prefix, because a state id has a byte other than 0xff
 		n--
 	}
 	return append(append(dst, prefix[:n-1]...), prefix[n-1]+1)
@@ -93,7 +94,7 @@ func (c *Cold) each(r *rangeReader, f func(key, value []byte) bool) error {
 	r.next = r.next[:0]
 	for {
 		for e, ok := r.merged.Next(); ok; e, ok = r.merged.Next() {
-			if e.Rest > 0 { // the table would not load it, so its other chunks are skipped
+			if e.Rest > 0 { // a long value: the table would not load it, so only its key is passed on
 				e = run.Entry{Key: bytes.Clone(e.Key)}
 				r.from = append(append(r.from[:0], e.Key...), 0)
 				if err := c.seek(r); err != nil {

@@ -10,15 +10,15 @@ import (
 )
 
 // copying finishes the fetches of a list's restored files in the background. It downloads several
-// files at a time, and verifies the copies from the cache one after the other. Each run is pinned until
-// its files have arrived, and Damaged reports files that are damaged in the store.
+// files at a time, and verifies the copies from the cache one after another. Each run is pinned
+// until all its files have arrived. If a file is damaged in the store, List.Damaged reports that.
 type copying struct {
 	l       *List
-	missing chan restoredFile // to be downloaded; it has room for all files
+	missing chan restoredFile // the queue of downloads; its capacity suffices for all files
 	over    context.Context   // ends when all files have arrived, one is damaged, or the list is closed
 	end     context.CancelFunc
 
-	// mu is locked last: a fetch that discards its copy holds its own lock.
+	// mu is locked after fetch.mu, because a fetch calls enqueue when it discards its cached copy.
 	mu        sync.Mutex
 	left      map[*entry]int // files of each run that have not arrived
 	downloads int            // files that are in missing, or are being downloaded
@@ -63,7 +63,7 @@ func (l *List) copyRemote(files []restoredFile) {
 	})
 }
 
-// enqueue has f downloaded.
+// enqueue adds f to the queue of downloads.
 func (c *copying) enqueue(f restoredFile) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -112,8 +112,9 @@ func (c *copying) verify(files []restoredFile) {
 	}
 }
 
-// verifyFile verifies one copy, and reports whether it is intact. The lists of a worker take turns file by
-// file, and read as slowly as VerifyInBackground, unless they are in a hurry.
+// verifyFile verifies one cached copy, and reports whether it is intact. To leave the disk to
+// records, the lists of a worker verify one file at a time, at the rate of VerifyInBackground. Both
+// limits are lifted once a checkpoint waits for the result.
 func (c *copying) verifyFile(f *fetch) bool {
 	l := c.l
 	select {
@@ -154,7 +155,7 @@ func (c *copying) arrived(f restoredFile) {
 	}
 }
 
-// copy finishes a fetch when it is its turn.
+// copy finishes a fetch, after waiting until the worker may begin another download.
 func (l *List) copy(f *fetch) error {
 	select {
 	case l.o.Cache.downloads <- struct{}{}:
@@ -182,8 +183,9 @@ func (l *List) waitCopied(ctx context.Context) error {
 	}
 }
 
-// pinned returns the number of runs at the front that must stay in the list, because the cold tier
-// reads the last of them in the checkpoint folder, or may have to. The caller holds mu.
+// pinned returns the number of runs at the front of the list up to the last pinned one. Acks must
+// keep listing these runs, because the cold tier may read the pinned ones in the checkpoint storage
+// (I45). The caller holds mu.
 func (l *List) pinned() int {
 	for i := len(l.mu.entries) - 1; i >= 0; i-- {
 		if l.mu.entries[i].pinned {

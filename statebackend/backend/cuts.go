@@ -12,24 +12,24 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// Cuts are the cuts of a store that are being written to its run list. They belong to the mailbox
-// goroutine.
+// Cuts tracks the cuts of a table that are being written to its run list, and tells the table their
+// results. Only the mailbox goroutine may use it.
 type Cuts struct {
 	store  *table.Store
 	list   *List
-	flying []*Snapshot // not resolved yet, oldest first
+	flying []*Snapshot // the snapshots whose result the table has not been told, oldest first
 	// wantFull makes the next cut have every entry; see Backend.Repair.
 	wantFull bool
 }
 
-// newCuts returns the Cuts of store, which has none yet.
+// newCuts connects a table that has no cuts yet with its run list.
 func newCuts(store *table.Store, list *List) *Cuts {
 	list.states, list.cold.budget = store.Descriptors, store.Budget
 	list.cold.walk.merged.Chunked = store.IsTooLong
 	return &Cuts{store: store, list: list}
 }
 
-// Freeze begins a snapshot. last is for Backend.FreezeLast.
+// Freeze begins a snapshot. last is true for the checkpoint of a stop; see Backend.FreezeLast.
 func (c *Cuts) Freeze(id stream.CheckpointID, last bool) (*Snapshot, error) {
 	lost := c.list.lostRuns()
 	repair := c.wantFull || len(lost) > 0 || c.list.Damaged() != nil // a cut with every entry replaces damaged runs
@@ -40,7 +40,8 @@ func (c *Cuts) Freeze(id stream.CheckpointID, last bool) (*Snapshot, error) {
 	return s, err
 }
 
-// freeze is Freeze. With full, the cut has every entry, unless the cold tier has more.
+// freeze freezes the table. If full is set, the cut has every entry, provided that all entries are
+// in memory.
 func (c *Cuts) freeze(id stream.CheckpointID, full, last bool) (*Snapshot, error) {
 	if err := c.store.Err(); err != nil {
 		return nil, err
@@ -61,8 +62,9 @@ func (c *Cuts) freeze(id stream.CheckpointID, full, last bool) (*Snapshot, error
 	return s, nil
 }
 
-// Resolve tells the store which cuts have become durable or failed, oldest first, and makes the cold tier
-// read the list with the runs of exactly these cuts.
+// Resolve tells the table which cuts have become durable or have failed, oldest first. It also
+// switches the cold tier to the current run list. It reads both under one lock, so that the cold
+// tier has the runs of exactly those cuts that the table knows to be durable (see List.place).
 func (c *Cuts) Resolve() {
 	cold := &c.list.cold
 	if !cold.outdated() && (len(c.flying) == 0 || c.flying[0].Phase() == Writing) {
@@ -81,7 +83,7 @@ func (c *Cuts) Resolve() {
 	for _, s := range c.flying[:n] {
 		if s.Phase() == Durable {
 			c.store.Durable(s.Cut)
-			s.Cut.Release() // Finish may still merge and upload for long
+			s.Cut.Release() // free the frozen entries now, because merges and uploads may take long
 		} else {
 			c.store.Failed(s.Cut)
 		}
@@ -89,8 +91,9 @@ func (c *Cuts) Resolve() {
 	c.flying = slices.Delete(c.flying, 0, n)
 }
 
-// Evict writes the dirty entries of bundle first and of some that follow as an eviction run, so that they are
-// clean. It returns the number of bundles. It must not be called while Busy (I38).
+// Evict writes the dirty entries of some bundles, beginning with first, as an eviction run. These
+// entries are then clean, and may leave memory. It returns the number of bundles. It must not be
+// called while Busy is true, because the run of the pending cut would hide the eviction run (I38).
 func (c *Cuts) Evict(ctx context.Context, first int) (bundles int, err error) {
 	cut, bundles := c.store.CutBundles(first, evictEntries)
 	if err := c.list.add(ctx, cut); err != nil {
@@ -102,8 +105,9 @@ func (c *Cuts) Evict(ctx context.Context, first int) (bundles int, err error) {
 	return bundles, nil
 }
 
-// evictEntries is the number of dirty entries in an eviction run, unless a bundle has more: ~5 ms of
-// work, and not a file for each of many small bundles.
+// evictEntries is the number of dirty entries that an eviction run should have, unless a single
+// bundle has more. Writing them takes about 5 ms. With a run for each bundle, small bundles would
+// cause many tiny files.
 const evictEntries = 16 << 10
 
 // Busy reports whether a cut has not been resolved yet.

@@ -25,7 +25,8 @@ func isDamage(err error) bool {
 		errors.Is(err, objstore.ErrNotSynced)
 }
 
-// runError adds the run to an error of reading or copying it. Damage makes the run suspect.
+// runError wraps an error of reading or copying the run e. If the error indicates damage, the
+// result names the run as suspect, so that the coordinator verifies its files.
 func runError(e *entry, err error) error {
 	if isDamage(err) || errors.Is(err, fs.ErrNotExist) {
 		err = statebackend.Suspect(e.run.ID, "", err)
@@ -33,8 +34,9 @@ func runError(e *entry, err error) error {
 	return fmt.Errorf("run %s: %w", e.run.ID, err)
 }
 
-// noteDamage records err, the result of reading runs, if it means that one of them is damaged, and
-// reports whether it does. A run that has left the list may have been deleted, which is no damage.
+// noteDamage examines err, the result of reading runs. If err means that one of them is damaged, it
+// records that and returns true. It returns false if all these runs have left the list, because
+// their files may have been deleted on purpose.
 func (l *List) noteDamage(verb string, runs []*entry, err error) bool {
 	if !isDamage(err) {
 		return false
@@ -66,8 +68,9 @@ func (l *List) Damaged() error {
 	return nil
 }
 
-// markUnverified marks the restored runs of this job, because the restore does not read their
-// entries. The runs of another job are in no older checkpoint of this one.
+// markUnverified is called if the restore does not read the entries of the runs. It marks the runs
+// of this job as unverified, so that the coordinator keeps older checkpoints to fall back to. The
+// runs of another job are not marked, because no older checkpoint of this job could replace them.
 func (l *List) markUnverified() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -76,12 +79,14 @@ func (l *List) markUnverified() {
 	}
 }
 
-// findDamageTimeout limits FindDamage, which delays the restart. A file has at most 36 MiB.
+// findDamageTimeout limits the duration of FindDamage, which delays the restart. It is ample for
+// reading a file, which has at most 36 MiB.
 const findDamageTimeout = 30 * time.Second
 
 // FindDamage returns the restored file that has caused err, the failure of the attempt. It reads
-// the file in the checkpoint storage again: damage to a local copy is no reason to fall back to an
-// older checkpoint. If a run of this attempt is damaged there, the next attempt finds that.
+// the file in the checkpoint storage again, because damage to a local copy is no reason to fall
+// back to an older checkpoint. It does not check the runs that this attempt has written: the next
+// attempt restores those, and finds their damage then.
 func (b *Backend) FindDamage(ctx context.Context, err error) (d statebackend.Damage, found bool) {
 	ctx, cancel := context.WithTimeout(ctx, findDamageTimeout)
 	defer cancel()
@@ -94,7 +99,8 @@ func (b *Backend) FindDamage(ctx context.Context, err error) (d statebackend.Dam
 		if e.own || named && e.run.ID != corrupt.Run {
 			continue
 		}
-		// Local copies have other names than the files in the storage.
+		// The error may name a local copy, whose name differs from that in the storage. All files of the
+		// run are checked in that case.
 		isNamed := func(f run.File) bool { return named && f.Name == corrupt.File }
 		anyFile := !slices.ContainsFunc(e.run.Files, isNamed)
 		for n, f := range e.run.Files {

@@ -12,18 +12,18 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// This file finds the difference between the states of two run lists of one job without reading the
-// runs that they have in common, nor those that are older.
+// This file finds the difference between two run lists of one job, so that a preloaded table can
+// follow the job's checkpoints without loading all state again.
 //
-// A list changes in two ways only: a run is appended, or adjacent runs are replaced by one with the
+// A list changes in only two ways: a run is appended, or adjacent runs are replaced by one with the
 // same effect. Restarts and rescales keep the order of the runs of each key group. So if two lists
-// have the same run for a key group, an anchor, then the runs up to the anchor give the same state of
-// that group in both, however they have been merged. Only keys of the runs after the anchor differ.
-// A large merge in the old job therefore costs nothing: it never includes the newest run.
+// have the same run for a key group, the runs up to that anchor give the same state in both lists,
+// however they have been merged. Only the runs after the anchor need to be read. Even a large
+// rebase in the running job costs nothing here, because it never includes the newest run.
 //
-// There is one exception: a merge that includes the oldest run leaves out entries that have expired
-// for the old job, without a tombstone. A full cut leaves no anchor. In both cases the state is
-// loaded again.
+// In two cases the state must be loaded again. A full cut leaves no anchor. And a merge that
+// includes the oldest run drops expired entries without a tombstone, so the difference would not
+// show their deletion.
 
 // runID identifies a run wherever its files are stored. The ids of a savepoint's runs are not unique
 // among savepoints, so it includes a digest.
@@ -35,23 +35,24 @@ type runID struct {
 func idOf(r run.Run) runID {
 	digest := r.Digest
 	if len(r.Files) > 0 {
-		digest = r.Files[0].Digest // that of an inline run stays the same when it is written to a file
+		digest = r.Files[0].Digest // an inline run keeps its digest when it is written to a file
 	}
 	return runID{r.ID, string(digest), r.Bytes}
 }
 
 func sameRun(a, b *entry) bool { return idOf(a.run) == idOf(b.run) }
 
-// delta has the runs after the anchor of some key groups, oldest first, in the old and the new list.
+// delta is the difference of two run lists in some key groups. removed has the runs after the
+// anchor in the old list, and added those in the new list, oldest first.
 type delta struct {
 	groups         stream.KeyGroupRange
 	removed, added []*entry
 }
 
-// deltasBetween returns the difference of two lists. expires says that a state of the job that has
-// written them has a TTL. An error says why the difference can't be told.
+// deltasBetween returns the differences between the lists old and now. expires is true if the job
+// that wrote them has a state with a TTL. An error says why the state must be loaded again instead.
 func deltasBetween(old, now []*entry, expires bool) ([]delta, error) {
-	var bounds []int // between two of them, all key groups have the same runs
+	var bounds []int // between two adjacent bounds, all key groups have the same runs
 	for _, e := range slices.Concat(old, now) {
 		bounds = append(bounds, int(e.run.Visible.First), int(e.run.Visible.Last)+1)
 	}
@@ -80,8 +81,8 @@ func runsAt(runs []*entry, g stream.KeyGroup) []*entry {
 	return slices.DeleteFunc(slices.Clone(runs), func(e *entry) bool { return !e.run.Visible.Contains(g) })
 }
 
-// deltaAfterAnchor returns the runs after the newest that both lists have; ok is false if there is
-// none, unless the old list is empty.
+// deltaAfterAnchor finds the newest run that both lists have, and returns the runs after it. ok is
+// false if the lists have no run in common and the old list is not empty.
 func deltaAfterAnchor(old, now []*entry) (d delta, ok bool) {
 	for j, anchor := range slices.Backward(now) {
 		if i := slices.IndexFunc(old, func(e *entry) bool { return sameRun(e, anchor) }); i >= 0 {
@@ -91,12 +92,14 @@ func deltaAfterAnchor(old, now []*entry) (d delta, ok bool) {
 	return delta{added: now}, len(old) == 0
 }
 
-// errRolledBack says that the new list lacks changes that the old one has. The values from before
-// them are below the anchor, where they are not looked up.
+// errRolledBack means that the new list lacks a change that the old one has. Undoing that change
+// would need the key's earlier value, which is in the runs before the anchor, and those are not
+// read.
 var errRolledBack = errors.New("the old job has gone back to an older checkpoint")
 
-// applyDelta changes a store that has the entries of removed so that it has those of added instead.
-// Usually removed has been merged into added, which then has a newer entry for each of its keys.
+// applyDelta updates store, which has the effects of the runs in removed, so that it has those of
+// added instead. The running job has usually merged removed into added, which then has an entry for
+// every key of removed. Otherwise applyDelta returns errRolledBack.
 func applyDelta(ctx context.Context, store *table.Store, removed, added run.Source) error {
 	was, more := removed.Next()
 	err := run.Each(ctx, added, func(e run.Entry) error {

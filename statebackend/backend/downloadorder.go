@@ -6,13 +6,15 @@ import (
 	"sync"
 )
 
-// downloadOrder lets the downloads of a list request their pieces one file after the other, those of the smallest run
-// first. A key costs a request for each run without a filter that is still in the store, and most runs are small. If all
-// files shared the bandwidth, they would all arrive in the end. The zero value is ready.
+// downloadOrder makes the downloads of a list request their pieces one file after another,
+// beginning with the smallest run. Reading a key costs a request for each run without a filter that
+// is still in the store. Most runs are small, so this order removes most of those requests early.
+// If all files shared the bandwidth, none would arrive until near the end. The zero value is ready
+// to use.
 type downloadOrder struct {
 	mu      sync.Mutex
-	queue   []*fetch      // that have pieces left to request; it is the turn of the first
-	changed chan struct{} // closed when the first leaves; nil: none waits
+	queue   []*fetch      // the fetches with pieces left to request; only the first may request them
+	changed chan struct{} // closed when the first fetch leaves the queue; nil if nobody waits
 }
 
 // join adds f behind the files of runs that are not larger.
@@ -37,7 +39,7 @@ func (o *downloadOrder) leave(f *fetch) {
 	o.queue = slices.DeleteFunc(o.queue, func(x *fetch) bool { return x == f })
 }
 
-// await waits for the turn of f, and reports whether ctx has not ended.
+// await waits until f is first in the queue. It returns false if ctx ends before that.
 func (o *downloadOrder) await(ctx context.Context, f *fetch) bool {
 	for ctx.Err() == nil {
 		o.mu.Lock()

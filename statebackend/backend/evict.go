@@ -5,12 +5,13 @@ import (
 	"context"
 )
 
-// defaultLoadLimit bytes of runs have about 0.1 to 0.5 million entries and load in at most 0.3 s
-// (345 to 540 ns an entry). Attaching more takes milliseconds, whatever its size.
+// defaultLoadLimit is the default of Options.LoadLimit. Runs of this size have about 0.1 to 0.5
+// million entries, which load in at most 0.3 s (345 to 540 ns each). Larger runs are attached
+// instead, which takes milliseconds whatever their size.
 const defaultLoadLimit = 8 << 20
 
-// bytesInMemory is the memory of an entry in the table divided by its bytes in a run: 16 bytes there
-// (prefixes are compressed) are about 48 here.
+// bytesInMemory estimates how much larger an entry is in the table than in a run. An entry of 16
+// bytes in a run, where prefixes are compressed, takes about 48 bytes in the table.
 const bytesInMemory = 3
 
 // loadsUpFront reports whether Restore loads that many bytes of runs into memory.
@@ -25,23 +26,26 @@ func (b *Backend) overBudget() bool {
 	return b.cold != nil && limit > 0 && b.store.Memory()+max(0, b.store.Copies()-limit) > limit
 }
 
-// Full reports whether records must wait until the oldest cut's run is on local disk. While cuts are
-// being written, dirty entries cannot be evicted. Full is true when the table and the copies of the
-// cuts together take more than twice the table's limit and a quarter of its budget. With less, records
-// would wait for the whole of each cut that copies a full table.
+// Full reports whether records must wait until the run of the oldest cut is on the local disk.
+// While a cut is being written, dirty entries can't be evicted (I38), so memory would grow without
+// limit.
+//
+// Records wait once the table and the frozen copies together exceed twice the table's limit plus a
+// quarter of its budget. With a lower threshold, records would wait throughout each cut that copies
+// a full table.
 func (b *Backend) Full() bool {
 	budget := b.store.Budget()
 	return b.cold != nil && budget > 0 && b.store.Busy() && !b.store.Copying() && b.store.Memory()+b.store.Copies() > b.store.Limit()*2+budget/4
 }
 
-// loadSlice entries of 100 bytes take ~90 µs: ~250 ns to read one from the cold tier and ~300 ns to
-// put it into the table.
+// loadSlice is the number of entries that one call of Advance loads. For entries of 100 bytes that
+// takes about 90 µs: 250 ns to read each from the cold tier, and 300 ns to put it into the table.
 const loadSlice = 160
 
-// hasRoom reports whether memory is far enough below its limit to load entries that no record has
-// asked for, so that eviction, which starts at the limit, does not have to undo it. After an
-// eviction, memory must first shrink by half: an eviction frees up to a bundle, which would
-// otherwise be loaded and evicted again.
+// hasRoom reports whether entries that no record has asked for may be loaded from the cold tier.
+// Memory must be well below the limit at which eviction starts. After an eviction, memory must also
+// have shrunk by half. Otherwise the bundle that was just evicted would be loaded and evicted again
+// and again.
 func (b *Backend) hasRoom() bool {
 	memory, limit := b.store.Memory(), b.store.Limit()
 	if memory < b.evictedTo/2 {

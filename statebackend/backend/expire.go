@@ -7,9 +7,10 @@ import (
 	"github.com/weirstream/weir/statebackend"
 )
 
-// expiry is the state of the search for expired entries that only the cold tier has. The table turns
-// them into tombstones, which the next run adds to the tier. A rebase drops expired entries only if
-// it merges the oldest run, which it may not do for a long time.
+// expiry is the state of the search for expired entries that are only in the cold tier. The table
+// writes a tombstone for each entry that the search finds. Rebases alone would not remove these
+// entries soon enough, because only a merge that includes the oldest run drops them, and such
+// merges are rare.
 type expiry struct {
 	last   int64  // time of the last slice, in ms
 	next   int64  // time at which the next round begins, in ms
@@ -21,11 +22,13 @@ const (
 	// expiryShare is the number of entries checked for each ms that has passed. An entry takes ~250 ns,
 	// so the search takes a thirtieth of the time.
 	expiryShare = 128
-	// expiryPause is the least time between two slices, in ms: beginning one takes ~20 µs.
+	// expiryPause is the minimum time between two slices, in ms. Beginning a slice takes about 20 µs,
+	// so slices should not be tiny.
 	expiryPause = 10
-	// expirySlice is the greatest number of entries in a slice: ~0.5 ms.
+	// expirySlice is the maximum number of entries in a slice, which then takes about 0.5 ms.
 	expirySlice = 2048
-	// expiryRests is the pause between two rounds, as a multiple of the pause of the search in memory.
+	// expiryRests is the pause between two rounds, as a multiple of the pause that the table's own
+	// search for expired entries makes (table.Store.Rest).
 	expiryRests = 2
 )
 

@@ -6,11 +6,13 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// expired returns a function that reports whether an entry has expired at the time of the last cut,
-// and can be left out; nil: no entry has.
+// expired returns a function that reports whether a merge may drop an entry, because the entry had
+// expired at the time of the last cut. It returns nil if no state has a TTL, or if the merge does
+// not include the oldest run: dropping the entry could then uncover an older value.
 //
-// Lists are kept: newer runs may have operands for them, written by a program in which the list had
-// no TTL. Expired lists are removed by tombstones.
+// The entries of list states are never dropped here. A newer run may have elements that were
+// appended to such a list by a program without a TTL. Expired lists are removed by tombstones
+// instead.
 func (l *List) expired(oldest bool) func(e run.Entry) bool {
 	if !oldest || l.states == nil {
 		return nil

@@ -26,10 +26,10 @@ type fetch struct {
 	l         *List
 	part      run.Part
 	path      string
-	groups    stream.KeyGroupRange // of the copy that a download makes
+	groups    stream.KeyGroupRange // the key groups that a downloaded copy covers
 	store     run.Opener
 	pieces    chan []byte     // the buffers for its requests
-	remaining *remainingBytes // nil: its progress is not counted
+	remaining *remainingBytes // counts the bytes still to download; may be nil
 
 	keep      func(digest []byte, x cachedCopy) // tells the cache about the copy at path
 	wasCached bool                              // the fetch has begun with a copy from the cache
@@ -38,11 +38,12 @@ type fetch struct {
 	mu      sync.RWMutex    // held for reading during reads of copy and remote
 	cached  atomic.Bool     // path is a link to an unverified copy in the cache; it is cleared with mu locked
 	copy    openFile        // that copy
-	remote  objstore.Reader // while it is open, path has the file's tail
+	remote  objstore.Reader // the file in the store; while it is open, the file at path has only a verified tail
 	arrived bool
 }
 
-// newFetch returns the fetch of c, a file of e, and links a copy in the cache to its path.
+// newFetch returns a fetch for c, which is a file of run e. If the cache has a copy of the file,
+// the fetch begins with a link to that copy.
 func (l *List) newFetch(e *entry, c *coldFile, keep func(digest []byte, x cachedCopy)) *fetch {
 	f := &fetch{
 		l: l, part: run.Part{Run: e.run, File: c.n, From: c.from, To: c.to}, path: c.path, groups: c.groups,
@@ -64,11 +65,11 @@ func (f *fetch) begin(ctx context.Context) error {
 	if f.arrived || f.remote != nil {
 		return nil
 	}
-	if err := os.Remove(f.path); err != nil && !os.IsNotExist(err) { // a link must never be written to
+	if err := os.Remove(f.path); err != nil && !os.IsNotExist(err) { // the path may be a link into the cache, which must not be overwritten
 		return err
 	}
 	r, tail, err := f.part.Open(ctx, f.store)
-	if errors.Is(err, statebackend.ErrCorrupt) { // see finish
+	if errors.Is(err, statebackend.ErrCorrupt) { // try twice; see finish
 		r, tail, err = f.part.Open(ctx, f.store)
 	}
 	if err != nil {
@@ -86,8 +87,11 @@ func (f *fetch) begin(ctx context.Context) error {
 	return nil
 }
 
-// finish returns when the part is at path, and verified. One goroutine at a time calls it.
-// A file is damaged only if two downloads say so, because that verdict condemns a checkpoint.
+// finish returns when the needed part of the file is at path, and has been verified. Only one
+// goroutine may call it at a time.
+//
+// A corrupt download is repeated once, because the fault may be in the transfer. If the file
+// counted as damaged, the job would give up the whole checkpoint.
 func (f *fetch) finish(ctx context.Context) error {
 	if f.verifyCached(ctx, unpaced) {
 		return nil
@@ -145,7 +149,7 @@ func (f *fetch) unpack(ctx context.Context) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := os.Remove(f.path); err != nil && !os.IsNotExist(err) { // a link must never be written to
+	if err := os.Remove(f.path); err != nil && !os.IsNotExist(err) { // the path may be a link into the cache, which must not be overwritten
 		return err
 	}
 	if err := errors.Join(f.closeRemote(), os.WriteFile(f.path, content.Bytes(), 0o644)); err != nil {
@@ -162,8 +166,9 @@ func (f *fetch) arrive() {
 	f.keep(f.file().Digest, cachedCopy{f.path, f.groups})
 }
 
-// download copies the bytes between two offsets in pieces. It begins with the last, because the
-// readers of stores read ahead if a read begins where the one before has ended.
+// download copies the bytes between two offsets, with parallel requests. It goes backwards from the
+// last piece. A store's reader reads ahead when it sees sequential reads, and would download the
+// pieces twice.
 func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.File, from, to int64) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -188,7 +193,7 @@ func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.F
 				if err != nil {
 					cancel(err)
 				}
-				if len(pieces) > 0 { // no request waits for a buffer, and the next may come in days
+				if len(pieces) > 0 { // no request waits for the buffer, so free it: the next may be days away
 					buf = nil
 				}
 				pieces <- buf

@@ -17,24 +17,27 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// folder is the folder of runs in the job's checkpoint folder.
+// folder is the subfolder of the job's checkpoint folder that has the runs.
 const folder = "shared"
 
 // coldBlock is the block size of runs for a cold tier, which reads a block for each key. Smaller blocks
 // showed no gain, and their index takes more memory.
 const coldBlock = 4 << 10
 
-// seekable ends the ID of a plain run that a cold tier can read as it is: its blocks are small, and
-// it has no long keys or values. NB: persisted.
+// seekable is the suffix of the ID of a plain run that a cold tier can read without rewriting it.
+// Such a run has small blocks, and no long keys or values. NB: the suffix is persisted.
 const seekable = "s"
 
 // needsRewrite reports whether r was written without a cold tier, and must be rewritten for one.
 func needsRewrite(r run.Run) bool { return r.Plain && !strings.HasSuffix(r.ID, seekable) }
 
-// nextRun returns the options of a new run. It is written to the local disk or, if it has at most
-// inline bytes, to memory. Its files are plain while all entries are in memory: writing SSTables
-// takes twice as long, and few of the runs will ever be read. With MemoryLimit a run must be one
-// file, which a plain one with a long key or value is not.
+// nextRun returns the options for writing a new run. The run goes to the local disk, or stays in
+// memory as an inline run if its size is at most inline bytes.
+//
+// While all entries are in memory, the run has plain files, because writing SSTables takes twice as
+// long and few of these runs are ever read. With MemoryLimit and a cold tier it is always an
+// SSTable, because it must be a single file, and a plain run stores long keys and values
+// separately.
 func (l *List) nextRun(inline int64) run.Options {
 	o := run.Options{ID: l.name(), Dir: l.o.Dir, FS: l.o.FS, Folder: folder, InlineLimit: int(inline), Attempt: l.o.Attempt, Schemas: l.schemas, Away: objstore.Away(l.o.Store)}
 	o.Plain, o.Timers = true, l.timerStates()
@@ -47,7 +50,8 @@ func (l *List) nextRun(inline int64) run.Options {
 	return o
 }
 
-// timerStates returns the states for the timer indexes of new files. Only a cold tier reads these.
+// timerStates returns the timer states for which new files get a timer index. Only a cold tier
+// reads that index, so the result is empty without one.
 func (l *List) timerStates() (ids []statebackend.StateID) {
 	for _, d := range l.states() {
 		if l.o.Cold && d.Kind == metapb.StateKind_STATE_KIND_TIMER {
@@ -76,8 +80,9 @@ func write(ctx context.Context, o run.Options, encode func(w *run.Writer) error)
 	return &entry{run: r, local: r.Inline == nil, own: true, stored: r.Inline != nil}, nil
 }
 
-// merge writes adjacent runs as one new run; nil if no entry is left. With oldest, which says that old
-// begins with the oldest run of the list, tombstones and expired entries are left out.
+// merge writes adjacent runs as one new run, and returns nil if no entry is left. oldest says that
+// old begins with the oldest run of the list. Only then are tombstones and expired entries dropped,
+// because no older run has values that they must hide.
 func (l *List) merge(ctx context.Context, old []*entry, oldest bool, inline int64) (*entry, error) {
 	expired := l.expired(oldest)
 	o := l.nextRun(inline)
@@ -108,14 +113,15 @@ func (l *List) Read(ctx context.Context, f func(key, value []byte) error) error 
 	return l.each(ctx, l.copyEntries(), true, func(e run.Entry) error { return f(e.Key, e.Value) })
 }
 
-// each merges the runs, oldest first, and calls f for each entry in the subtask's key groups. drop is
-// that of run.Merge.
+// each merges the runs, which are ordered oldest first, and calls f for each entry in the subtask's
+// key groups. If drop is set, it skips deleted keys; see run.Merge.
 func (l *List) each(ctx context.Context, entries []*entry, drop bool, f func(e run.Entry) error) error {
 	m := l.merged(ctx, entries, l.o.Range, drop)
 	return errors.Join(run.Each(ctx, m, f), m.Close())
 }
 
-// merged returns the entries of the runs in some key groups, as each does.
+// merged returns an iterator over the merged entries of the runs in the given key groups. For drop,
+// see each.
 func (l *List) merged(ctx context.Context, entries []*entry, groups stream.KeyGroupRange, drop bool) *run.Merged {
 	var sources []run.Source
 	var last *run.Iter
@@ -196,8 +202,9 @@ func (l *List) storeFile(ctx context.Context, f run.File) error {
 	return err
 }
 
-// writeOlderInline replaces the list's own inline runs by files, also in entries, except for the
-// last of entries: only the newest run of an ack may be inline. The caller holds change.
+// writeOlderInline writes each inline run in entries as a file, except for the last of entries,
+// because only the newest run of an ack may be inline. It replaces those runs both in the list and
+// in entries, and leaves restored runs alone. The caller holds change.
 func (l *List) writeOlderInline(entries []*entry) (err error) {
 	for i, e := range entries {
 		if e.run.Inline != nil && i < len(entries)-1 && e.own {

@@ -26,8 +26,8 @@ import (
 type ListOptions struct {
 	// Dir is a folder for local runs that belongs to this subtask attempt alone.
 	Dir string
-	// FS is the file system for runs; nil: the operating system's. Links, copies and the cold tier
-	// always use the operating system's.
+	// FS is the file system to which runs are written, or nil for that of the operating system. Links,
+	// copies and the cold tier always use the operating system's.
 	FS run.FS
 	// Store is the job's checkpoint folder.
 	Store objstore.Store
@@ -37,31 +37,35 @@ type ListOptions struct {
 	Operator string
 	Subtask  int
 	Range    stream.KeyGroupRange
-	// InlineLimit is the size in bytes up to which a run is a part of the ack; 0: never.
+	// InlineLimit is the size in bytes up to which a run is sent inside the ack, instead of being
+	// uploaded as a file. 0 means that no run is.
 	InlineLimit int64
-	// MemoryLimit makes the whole list one inline run in the ack, in which each state may have this
-	// many bytes (ErrTooLarge). Store is then only read. 0: runs are objects.
+	// MemoryLimit is set if checkpoints are kept in the JobManager's memory. The whole list is then
+	// merged into one run inside the ack, and nothing is written to Store. A state with more bytes
+	// than this limit fails the snapshot with ErrTooLarge.
 	MemoryLimit int64
-	// Packer is the worker's, for small files; nil: each file is an object.
+	// Packer combines the small files of the worker's subtasks. If it is nil, each file is uploaded as
+	// an object of its own.
 	Packer *Packer
-	// Cache is the worker's; nil: a restore downloads all files.
+	// Cache has the worker's local copies of files. If it is nil, a restore downloads all files.
 	Cache *Cache
 	// Wake is called, by any goroutine, when Backend.Advance has work again after it has waited for
 	// downloads or for a cut. It must not block, and may be nil.
 	Wake func()
-	// Cold says that the cold tier may be opened, so it must be able to read the runs; see nextRun.
+	// Cold says that the cold tier may be opened later, so runs must be written in a format that it
+	// can read; see nextRun.
 	Cold bool
-	// Log gets the errors of background work that fail nothing; nil: no log.
+	// Log receives the errors of background work that do not fail the subtask. It may be nil.
 	Log *slog.Logger
 	// OnDamage is called, by any goroutine, when a merge or a background read has found a run of the
 	// list damaged or missing. It must not block, and may be nil.
 	OnDamage func(error)
 }
 
-// List is the run list of one subtask.
+// List is the run list of one subtask. It writes cuts as runs, uploads them, and merges them.
 type List struct {
 	o       ListOptions
-	schemas []run.Schema // table of the runs written; immutable after Cuts.Evolve
+	schemas []run.Schema // the schemas that new runs list; immutable after Cuts.Evolve
 	// job is a part of the names of runs. Attempts of different jobs may have the same numbers, and
 	// a job that was started from another job's snapshot lists runs of both.
 	job string
@@ -70,22 +74,25 @@ type List struct {
 	states func() []statebackend.Descriptor
 	now    atomic.Int64 // processing time of the last cut, in ms
 
-	// The background goroutines end with life, which Close cancels.
+	// life is the context of the background goroutines. Close cancels it by calling end.
 	life       context.Context
 	end        context.CancelFunc
 	background sync.WaitGroup
-	uploading  sync.WaitGroup         // the upload of a rebase; added to with mu locked, before life ends
-	damaged    atomic.Pointer[damage] // changed with mu locked; nil: none is known
-	spilled    atomic.Bool            // the cold tier is in use, so new runs are SSTables with Bloom filters
-	behind     atomic.Bool            // see noteBehind
+	// uploading counts the uploads of rebases. It is incremented only with mu locked and before life
+	// has ended, so that stopUploads misses none.
+	uploading sync.WaitGroup
+	damaged   atomic.Pointer[damage] // known damage, or nil; changed only with mu locked
+	spilled   atomic.Bool            // the cold tier is in use, so new runs are SSTables with Bloom filters
+	behind    atomic.Bool            // see noteBehind
 	// downloading is true while the cold tier reads files in a remote store.
 	downloading atomic.Bool
-	remaining   atomic.Int64 // bytes of these files that are still to be downloaded
-	// hurry closes unthrottled when pinned runs hold up a checkpoint. Cached copies are then verified at full speed.
+	remaining   atomic.Int64 // bytes of those remote files that are still to be downloaded
+	// unthrottle closes unthrottled, after which cached copies are verified at full speed. It is
+	// called when a checkpoint has to wait for pinned runs.
 	unthrottle  func()
 	unthrottled chan struct{}
 
-	preloader *Preloader // during Backend.Restore: it has indexes and rewritten runs; nil: none
+	preloader *Preloader // set during Backend.Restore, which takes its indexes and rewritten runs
 	cold      Cold
 	version   atomic.Uint64  // counts the changes of mu.entries
 	removing  sync.WaitGroup // goroutines that remove files which the cold tier has read
@@ -97,23 +104,25 @@ type List struct {
 		stores map[string]objstore.Store
 	}
 
-	// Locked in this order.
+	// The following three mutexes are locked in the order of their declaration.
 	finish sync.Mutex // held by the running Finish
 	change sync.Mutex // held while runs are removed from the list, and while an ack is made
 	mu     struct {
 		sync.Mutex
 		entries []*entry // oldest first
 		counter int      // number of names given so far
-		// cut is the run of the newest cut, or the run into which that was merged. For an empty cut
-		// it is the newest run before it; nil: there is none. While listing is true, the ack of
-		// that cut is being made, and runs after it are eviction runs with later changes.
-		cut     *entry
+		// cut marks the end of the newest snapshot in the list. It is the run of the newest cut, or the
+		// run into which that was merged. If the cut was empty, it is the newest run before the cut, or
+		// nil.
+		cut *entry
+		// listing is true while the ack of that cut is being prepared. The runs after cut are then
+		// eviction runs with changes from after the barrier, which must stay out of the ack.
 		listing bool
-		rebase  *rebase       // the last one started
-		merging *merging      // runs that the rebase is merging; nil: none
+		rebase  *rebase       // the rebase that was started last
+		merging *merging      // the runs that the rebase is merging, or nil
 		planned int           // length of the list when a rebase was planned last
 		merged  int64         // bytes written by rebases since the last ack
-		copied  chan struct{} // closed when the remote files have been copied; nil: there are none
+		copied  chan struct{} // closed when all restored files are local; nil if none was remote
 		uploads uploads
 	}
 }
@@ -121,26 +130,31 @@ type List struct {
 // entry is a run of the list.
 type entry struct {
 	run   run.Run // immutable; FirstAck is not used
-	base  string  // location of the store, if the run is of another job; "": ListOptions.Store
+	base  string  // the location of another job's store that has the run; "" for ListOptions.Store
 	local bool    // the files are in ListOptions.Dir
 	own   bool    // written by this list
-	// copy is a restored run of a remote store as it is in ListOptions.Dir; nil: it is not there.
+	// copy is the verified local copy of a restored run whose store is remote. It is nil until that
+	// copy is in ListOptions.Dir.
 	copy atomic.Pointer[entry]
 
-	// Guarded by List.mu.
-	cold     []*coldFile // set once, when the cold tier begins to read the run. It then removes the files
-	left     bool        // the run has left the list
-	pinned   bool        // the cold tier reads the run in its store, or may have to, so it must stay in the list
-	stored   bool        // in the store, or inline
-	firstAck uint64      // checkpoint whose ack listed the run first; 0: none yet
-	// unverified: the run is of an earlier attempt of this job, and has been neither loaded nor verified.
+	// The following fields are guarded by List.mu.
+	//
+	// cold is set once, when the cold tier begins to read the run. From then on the cold tier is
+	// responsible for removing the local files.
+	cold     []*coldFile
+	left     bool   // the run has left the list
+	pinned   bool   // the cold tier may read the run in its store, so acks must keep listing it
+	stored   bool   // in the store, or inline
+	firstAck uint64 // the first checkpoint whose ack has listed the run, or 0
+	// unverified is set for a run of an earlier attempt of this job that has been neither loaded nor
+	// verified. The coordinator keeps older checkpoints while an ack lists such a run.
 	unverified bool
 	lost       bool // the run is damaged in the store; see Backend.Repair
 
 	// Guarded by List.change.
-	places []place // by file: where upload has stored it; nil: where the run says
+	places []place // where each file was uploaded; nil if the run's own file names apply
 	acks   int     // number of acks that listed the run
-	// unrepaired is the error of writing the lost run again at triedAt.
+	// unrepaired is the error of the last try to write the lost run again, which was at triedAt.
 	unrepaired error
 	triedAt    time.Time
 }
@@ -171,18 +185,21 @@ func newList(o ListOptions) (*List, error) {
 	return l, nil
 }
 
-// jobOf returns a hash of the store's location, by which the names of jobs' runs differ.
+// jobOf returns a hash of the location of a job's checkpoint folder. It distinguishes the names of
+// runs of different jobs.
 func jobOf(s objstore.Store) string {
 	sum := xxh3.HashString128(s.URL()).Bytes()
 	return fmt.Sprintf("%x", sum[:6])
 }
 
-// Restore sets the list to the runs of the old subtasks, by reference, each with the key groups
-// that this subtask takes over.
+// Restore sets the list to the runs of the old subtasks. It copies no file, and restricts each run
+// to the key groups that this subtask takes over.
 //
-// Old lists have no keys in common, so their runs may be mixed in any order. They are sorted by the size
-// of a run and the newer ones of its list: only adjacent runs can be merged, and the runs that are merged
-// with the next cut should be small.
+// After a rescale the runs come from several old lists. Those lists have no keys in common, so
+// their runs may be interleaved in any way that keeps the order within each list. Restore puts the
+// large runs first: only adjacent runs can be merged, and the last ones, which are merged with the
+// next cuts, should be small. It sorts each run by its own size plus that of the newer runs in its
+// list, which keeps the order within the list.
 func (l *List) Restore(from []statebackend.Restored) error {
 	entries, err := restoredRuns(from, l.o.Range)
 	l.mu.Lock()
@@ -245,14 +262,15 @@ func (l *List) add(ctx context.Context, c *table.Cut) error {
 	}
 	l.spilled.Store(true)
 	o := l.nextRun(0)
-	// Records wait while the run is written, and mostly it is merged before a snapshot lists it.
+	// The run is neither synced nor compressed. Records wait while it is written, and it is usually
+	// merged before any snapshot lists it.
 	o.Unsynced, o.Compression = true, run.NoCompression
 	e, err := write(ctx, o, func(w *run.Writer) error { return c.Encode(w) })
 	if err != nil {
 		return fmt.Errorf("write an eviction run: %w", err)
 	}
 	if l.append(e) >= planEvery {
-		l.startRebase() // there may be no checkpoints that start it
+		l.startRebase() // a job without periodic checkpoints would otherwise never start one
 	}
 	return nil
 }
@@ -269,8 +287,12 @@ func (l *List) append(e *entry) int {
 	return len(l.mu.entries) - l.mu.planned
 }
 
-// place begins the ack of s. It replaces old by e, the run of s, or appends e if old is empty; e
-// may be nil. s becomes durable under the same lock, so that Cuts.Resolve sees both changes or none.
+// place adds e, the run of snapshot s, to the list, and marks the end of the runs that the ack of s
+// lists. e replaces the runs in old, or is appended if old is empty. e is nil for an empty cut.
+//
+// s becomes durable under the same lock. Otherwise Cuts.Resolve could let the cold tier read the
+// new run while the table still counts its entries as unwritten, or the reverse. A list state,
+// whose runs have only the appended elements, would then repeat or miss elements.
 func (l *List) place(old []*entry, e *entry, s *Snapshot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -288,15 +310,17 @@ func (l *List) place(old []*entry, e *entry, s *Snapshot) {
 	s.resolve(Durable)
 }
 
-// endListing ends the ack that place began.
+// endListing is called when the ack that place began is finished. Rebases may then merge runs from
+// before and after its cut.
 func (l *List) endListing() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.listing = false
 }
 
-// listed returns the runs for the current ack. Later eviction runs are left out, because they have
-// changes made after the cut.
+// listed returns the runs for the ack that is being prepared. It leaves out the eviction runs that
+// follow the cut. They have changes from after the barrier, which a restore would apply a second
+// time.
 func (l *List) listed() []*entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()

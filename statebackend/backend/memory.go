@@ -9,8 +9,9 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// intoMemory merges the list into one inline run, which is a part of the ack, and of _metadata in
-// the JobManager. The caller holds change.
+// intoMemory merges the list into one inline run, for a job that keeps its checkpoints in the
+// JobManager's memory. The run is sent in the ack, and becomes a part of _metadata. The caller
+// holds change.
 func (l *List) intoMemory(ctx context.Context) (written int64, err error) {
 	old := l.listed()
 	if len(old) == 0 || len(old) == 1 && old[0].run.Inline != nil {

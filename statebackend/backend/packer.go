@@ -22,19 +22,20 @@ import (
 // files over again with the next checkpoint. An object that such a failure leaves in the store is
 // deleted with the other orphans of the attempt.
 type Packer struct {
-	// Linger is how long a file waits for others: 5 ms. It must be set before the first use.
+	// Linger is how long a pack waits for the files of further subtasks. The default is 5 ms. It may
+	// be changed only before the first use.
 	Linger time.Duration
 
 	store objstore.Store
-	name  string // of the packs, without their number
+	name  string // the common prefix of the names of packs
 
 	mu      sync.Mutex
 	packing packing // guarded by mu
 	counter int     // guarded by mu: packs named so far
 }
 
-// NewPacker returns the packer of an attempt. No other worker of the attempt may have the same
-// number.
+// NewPacker returns the packer of one worker for an attempt. The worker's number becomes a part of
+// the names of packs, so it must be unique within the attempt.
 func NewPacker(store objstore.Store, attempt string, worker uint64) *Packer {
 	return &Packer{Linger: packLinger, store: store, name: fmt.Sprintf("%s/%s-%s-w%d", folder, jobOf(store), attempt, worker)}
 }
@@ -45,20 +46,20 @@ type handover struct {
 	size  int64
 
 	done chan struct{} // closed when the pack has been stored, or has failed
-	// Valid when done is closed. If both are empty, no other subtask had files for the pack, and a
-	// single file is stored as an object instead.
+	// places and err are valid once done is closed. If both are empty, the pack would have had only
+	// one file, and the subtask uploads that file as an object instead.
 	places []place
 	err    error
 
 	// Guarded by Packer.mu.
-	gone bool      // nobody waits for it any more
+	gone bool      // the subtask has stopped waiting for the pack
 	pack *fullPack // set when the pack is closed
 }
 
 // place is the position of a file in the store.
 type place struct {
-	object       string // "": not stored
-	offset, pack int64  // position in the pack, and its size; pack 0: the object is the file
+	object       string // the name of the object, or "" if the file is not stored
+	offset, pack int64  // the file's offset in its pack, and the pack's size; pack is 0 without a pack
 }
 
 // fullPack is a pack that is being written.
@@ -73,7 +74,7 @@ type fullPack struct {
 type member struct {
 	p    *Packer
 	id   stream.CheckpointID
-	over bool // guarded by p.mu: it has handed over its files, or left
+	over bool // guarded by p.mu: the subtask has handed over its files, or has left
 }
 
 // join adds a subtask to checkpoint id.
@@ -87,7 +88,8 @@ func (p *Packer) join(id stream.CheckpointID) *member {
 	return &member{p: p, id: id}
 }
 
-// leave says that other subtasks need not wait for this one.
+// leave tells the packer that this subtask has no files for the checkpoint's pack, so the other
+// subtasks need not wait for it.
 func (m *member) leave() {
 	if m == nil {
 		return
@@ -152,9 +154,10 @@ func (h *handover) wait(ctx context.Context, p *Packer) ([]place, error) {
 	}
 }
 
-// abandon notes that nobody waits for h any more. If that is true for all parts of a pack, it
-// cancels the upload and waits for its end. A cancelled upload may still create its object, and the
-// coordinator's last search for orphans follows the end of the attempt.
+// abandon records that the subtask of h has stopped waiting for its pack. If no subtask waits any
+// more, it cancels the upload and waits for its end. A cancelled upload may still create its
+// object. If that happened after the attempt had ended, the coordinator's last search for orphans
+// could miss the object (I13).
 func (p *Packer) abandon(h *handover) {
 	p.mu.Lock()
 	f := h.pack
@@ -227,7 +230,8 @@ func (f *fullPack) write(ctx context.Context, store objstore.Store) {
 	}
 }
 
-// readBack checks an object for which the store could not say whether it was written (I4).
+// readBack finds out whether an upload with an unknown result has succeeded, by opening the object
+// (I4). cause is the error of that upload.
 func readBack(ctx context.Context, store objstore.Store, name string, size int64, cause error) error {
 	r, err := store.Open(ctx, name)
 	if err != nil {
@@ -302,10 +306,11 @@ func (l *List) storeAll(ctx context.Context, entries []*entry, m *member, st *st
 	return st.each(entries, nil) // uploads a single file that needs no pack
 }
 
-// packAcks is the number of acks that may list a file in a pack. A run that has been listed for so
-// long may stay for ever, in a subtask whose keys do not change, and with it the parts of all other
-// subtasks in the pack. With this limit a worker has the packs of at most so many checkpoints, and
-// those taken over by a restore until their runs are merged.
+// packAcks is the number of acks that may list a file in a pack before the file is uploaded again
+// as an object of its own. A subtask whose keys do not change may list a run for ever, and would
+// keep the whole pack alive, with the obsolete files of all other subtasks. With this limit a
+// worker refers to the packs of at most so many checkpoints, plus the restored packs until their
+// runs are merged.
 const packAcks = 16
 
 // unpack uploads files as objects that have been in a pack for too long. The caller holds change.

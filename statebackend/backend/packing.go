@@ -12,27 +12,28 @@ const (
 	// 100 MB/s takes 2.5 ms. For larger files the bytes matter more, and a file of its own is
 	// linked instead of copied.
 	packedSize = 256 << 10
-	// packSize closes a pack. It limits the bytes in memory, and those that stay in the store
-	// because one part of the pack is still listed.
+	// packSize is the size at which a pack is closed. It limits the memory for a pack, and the bytes
+	// that stay in the store because one file in the pack is still listed.
 	packSize = 8 << 20
 	// handoverSize limits the bytes that one subtask puts into packs at a time. Other files are
 	// stored as objects.
 	handoverSize = packSize / 2
-	// packLinger is how long a pack waits for subtasks that are still writing: as long as an fsync
-	// takes, which it may save, so that it delays no ack.
+	// packLinger is how long a pack waits for subtasks that are still writing. It is about the time of
+	// the fsync that a separate object would need, so on balance the wait delays no ack.
 	packLinger = 5 * time.Millisecond
 )
 
-// packing decides which files are stored together in a pack. It is pure: events in, packs to be
-// written out. Packer is its shell.
+// packing decides which files are stored together in a pack. It is a pure state machine, whose
+// methods return the packs to be written. Packer is its shell.
 //
 // A subtask joins a checkpoint when it freezes its state. Later it hands over its small files, or
 // leaves. A pack is closed when no subtask is missing, when its first part has waited long enough,
 // or when it is full.
 //
-// Each pack belongs to one checkpoint. So it is in the ack of every later checkpoint, for each
-// subtask with a part in it, until that subtask's list has dropped the part for ever. The
-// coordinator's rule for deleting single files therefore works for packs, too.
+// A pack has only files of one checkpoint. Each subtask with a file in the pack lists it in every
+// ack from that checkpoint on, until the subtask drops the file permanently. So once a completed
+// checkpoint lacks the pack, no subtask lists it again, and the coordinator may delete it like any
+// other object.
 type packing struct {
 	open map[stream.CheckpointID]*openPack // by checkpoint
 }
@@ -44,7 +45,8 @@ type openPack struct {
 	due    time.Time // latest time to close the pack; only if it has parts
 }
 
-// lostAfter is the number of checkpoints after which a subtask that has joined counts as lost.
+// lostAfter is the number of checkpoints after which an empty pack is forgotten. A subtask that has
+// joined it may have failed without leaving.
 const lostAfter = 64
 
 func (p *packing) of(id stream.CheckpointID) *openPack {

@@ -14,23 +14,30 @@ import (
 	"github.com/weirstream/weir/statebackend/table"
 )
 
-// While restored files are in a remote store, a read of a block takes tens of milliseconds, and a key may need a block
-// of each run. So the table announces what it will read, and the tier requests those blocks in the background, of all
-// runs at the same time. The read itself then finds its block, or waits for a request that is in progress.
+// While restored files are in a remote store, reading one block takes tens of milliseconds, and a
+// key may need a block of each run. So the table announces the keys that it will read, and the cold
+// tier requests their blocks in the background, from all runs at the same time. The actual read
+// then finds its block in memory, or waits for the request that is in progress.
 //
-// Files never change, so a prefetched block is never stale, and a wrong guess only costs a request. An error is not
-// kept: the read repeats the request, and reports its own error.
+// Files never change, so a prefetched block is never stale, and a wrong guess only costs a request.
+// The error of a prefetch is ignored: the actual read repeats the request, and reports its own
+// error.
 
 const (
-	// maxPrefetches is the number of a worker's requests for blocks in flight: 2,560 a second at 50 ms, about half of
-	// what S3 allows a prefix at first. They do not count as pieces of downloads, and so never wait for one.
+	// maxPrefetches is the number of a worker's prefetch requests in flight. At a latency of 50 ms
+	// that allows 2,560 requests a second, about half of S3's initial limit for a prefix. Prefetches
+	// do not share the limit of downloads, so they never wait for a download.
 	maxPrefetches = 128
-	// maxPrefetchBytes is how much of a range is prefetched from each file. It takes no longer than one block does.
+	// maxPrefetchBytes is how much of a key range is prefetched from each file. A request of this size
+	// takes no longer than one for a single block.
 	maxPrefetchBytes = 32 << 10
-	// maxPassed is the number of files whose filters pass a key and whose blocks are prefetched. The newest mostly has the
-	// key, and hides the others. But with eight runs it does not for one key in fifteen, which would wait on its own.
+	// maxPassed is the number of files from which a key is prefetched, among those whose Bloom filters
+	// match it. The newest of them usually has the key and hides the others. But with eight runs, the
+	// first match is a false positive for one key in fifteen, whose read would then wait for a request
+	// of its own.
 	maxPassed = 2
-	// maxPrefetched limits the bytes of a tier's extents if its cache may be larger. They are the requests of three seconds.
+	// maxPrefetched limits the prefetched bytes of one cold tier, even if its block cache may be
+	// larger. That is about what the requests of three seconds return.
 	maxPrefetched = 32 << 20
 )
 
@@ -40,9 +47,9 @@ type extent struct {
 	from, to int64         // offsets
 	used     *list.Element // in prefetched.used
 
-	expedite func()        // makes the request begin without a token: a read waits for it, or the extent was dropped
+	expedite func()        // starts the request without a token, when a read waits or the extent is dropped
 	done     chan struct{} // closed when data is set
-	data     []byte        // nil: the request has failed, or was not made
+	data     []byte        // nil if the request has failed or was not made
 }
 
 // prefetched has the extents of a cold tier. Those of a file are in coldFile.extents. Its zero value is empty.
@@ -51,7 +58,7 @@ type prefetched struct {
 	used  list.List  // of *extent, the least recently used first
 	bytes int64      // only the mailbox goroutine uses it
 
-	reads atomic.Uint64 // of blocks that may be in the store
+	reads atomic.Uint64 // counts the reads of blocks that may be in the store
 }
 
 var _ table.RestoredCold = (*Cold)(nil)
@@ -106,14 +113,16 @@ func (c *Cold) PrefetchRange(from, prefix []byte) (arrived bool) {
 	return arrived
 }
 
-// mayBeRemote reports whether a read of f may go to the store. A cached copy is not prefetched: its damage would
-// stay in the extent when the copy is discarded.
+// mayBeRemote reports whether a read of f may go to the store. It is false for an unverified cached
+// copy. If such a copy were prefetched and then discarded as damaged, its bad bytes would remain in
+// the extents.
 func (f *coldFile) mayBeRemote() bool {
 	return f.fetch != nil && !f.fetch.cached.Load() && f.local.Load() == nil
 }
 
-// request requests the first blocks that a run.Cursor reads for [lo, hi), or for the key lo if hi is nil, unless they
-// have been requested. It reports whether all those requests have ended.
+// request prefetches the first blocks that a run.Cursor reads for the range [lo, hi), or for the
+// single key lo if hi is nil. It skips the blocks that have been requested before. The result is
+// true if all requests for these blocks have ended.
 func (c *Cold) request(f *coldFile, x *run.Index, lo, hi []byte) (arrived bool) {
 	if !f.mayBeRemote() {
 		return true
@@ -159,7 +168,8 @@ func (e *extent) ended() bool {
 	}
 }
 
-// begin returns a new extent, whose request is made when it is its turn. The caller holds prefetched.mu.
+// begin returns a new extent, and requests it in the background as soon as the worker may make
+// another prefetch. The caller holds prefetched.mu.
 func (c *Cold) begin(f *coldFile, from, to int64) *extent {
 	l, p, urgent := c.l, &c.prefetched, make(chan struct{})
 	e := &extent{file: f, from: from, to: to, expedite: sync.OnceFunc(func() { close(urgent) }), done: make(chan struct{})}

@@ -21,42 +21,44 @@ import (
 
 // PreloaderOptions configures a Preloader.
 type PreloaderOptions struct {
-	// Runs has the Dir, Store, Cache, Range and Cold of the preloader. Dir belongs to it alone, and
-	// must be on the file system of the backend's. Only a backend with the same Cache finds the
-	// preloaded files.
+	// Runs configures the preloader's files. Only its Dir, Store, Cache, Range and Cold are used. Dir
+	// must belong to this preloader alone, and be on the same file system as the backend's folder,
+	// because the files are hard-linked. The backend must use the same Cache to find them.
 	Runs ListOptions
-	// Declare returns an empty store without a cold tier, with the states of the subtask; nil: the
-	// preloader keeps only files.
+	// Declare returns an empty table without a cold tier, in which the subtask's states are declared.
+	// If Declare is nil, the preloader loads only files and no entries.
 	Declare func() (*table.Store, error)
 	// Background makes the preloader's downloads give way to all other transfers of the worker. It
 	// is set for a standby copy, for which nothing waits.
 	Background bool
-	// Log receives a line on how the state was restored at the switch; nil: no log.
+	// Log receives one line that says how much of the preloaded state the restore could use. It may be
+	// nil.
 	Log *slog.Logger
 }
 
-// Preloader is a cache for the restore of one subtask that is going to start in this worker: after
-// a move, a rescale, a blue/green upgrade or the loss of its host. Preload fills it from successive
-// checkpoints, and Backend.Restore takes from it whatever gives the same state as a restore without
-// it. Any goroutine may call its methods.
+// Preloader prepares the restore of one subtask that may start in this worker, after a move, a
+// rescale, a blue/green upgrade or the loss of its host. Preload fills it from successive
+// checkpoints. It is only a cache: Backend.Restore takes from it only what gives the same state as
+// a restore without it. Any goroutine may call its methods.
 //
-// It has local copies of the runs (preloadfiles.go), and for a cold tier their indexes. With
-// PreloaderOptions.Declare it also has a table with the entries of the last checkpoint, which is
-// brought to the next one by the runs in which they differ (delta.go). If there is a cold tier, it
-// has a table only if that fits into memory.
+// A preloader has local copies of the runs (preloadfiles.go), and their indexes if there is a cold
+// tier. With PreloaderOptions.Declare it also has a table with the entries of the last checkpoint,
+// which it updates from the runs in which the next checkpoint differs (delta.go). With a cold tier,
+// it keeps that table only if the state fits into memory.
 type Preloader struct {
 	o         PreloaderOptions
 	remaining atomic.Int64  // see Remaining
 	unread    atomic.Int64  // see Unread
-	turn      chan struct{} // capacity 1: held while the fields below are used
+	turn      chan struct{} // a lock that can be cancelled; it guards the fields below
 
-	list     *List      // opens runs; it has no entries. nil: the preloader is closed
+	list     *List      // an empty list that opens runs; nil once the preloader is closed
 	table    *preloaded // nil: none
 	tooLarge bool       // the table has exceeded its budget, and there is a cold tier
 	unmapped bool       // an index could not be mapped during this call of Preload
 	taken    bool       // a restore has taken the table
 
-	// mu is locked, in addition to turn, to change copies. A restore reads them without the turn.
+	// Changing copies requires both turn and mu. A restore reads copies with only mu, so that it does
+	// not wait for a running download.
 	mu     sync.Mutex
 	copies map[copyID]*runCopy // in Runs.Dir
 }
@@ -94,8 +96,9 @@ func (s *Preloader) unlock() { <-s.turn }
 
 func (s *Preloader) filesOnly() bool { return s.o.Declare == nil }
 
-// Prepare is the first step of Preload, and reads no file: it takes the files of the runs that are
-// on this host, after which Remaining is known. A preloader without a table drops all others.
+// Prepare does the first step of Preload, which downloads nothing. It links the files that are
+// already on this host, so that Remaining is known afterwards. It also removes the copies of runs
+// that are no longer needed.
 func (s *Preloader) Prepare(ctx context.Context, from []statebackend.Restored) error {
 	if err := s.lock(ctx); err != nil {
 		return err
@@ -115,7 +118,7 @@ func (s *Preloader) prepare(from []statebackend.Restored) (runs []*entry, missin
 	}
 	missing = s.findFiles(runs)
 	s.countUnread(runs)
-	var loaded []*entry // the difference to the next checkpoint is read from them
+	var loaded []*entry // the table's runs, which are needed for the difference to the next checkpoint
 	if s.table != nil {
 		loaded = s.table.runs
 	}
@@ -123,9 +126,9 @@ func (s *Preloader) prepare(from []statebackend.Restored) (runs []*entry, missin
 	return runs, missing, nil
 }
 
-// Preload makes the preloader load the state that Backend.Restore would restore from the same runs.
-// budget is the memory for the table in bytes; 0: no limit. After an error it may have no table, but
-// it has the files that have arrived, and may be called again.
+// Preload loads the state that Backend.Restore would restore from the same runs. budget is the
+// memory for the table in bytes, or 0 for no limit. After an error the preloader may have lost its
+// table. It keeps the files that have arrived, and Preload may be called again.
 func (s *Preloader) Preload(ctx context.Context, from []statebackend.Restored, budget int64) error {
 	if err := s.lock(ctx); err != nil {
 		return err
@@ -151,8 +154,8 @@ func (s *Preloader) Preload(ctx context.Context, from []statebackend.Restored, b
 	return err
 }
 
-// load gives the table the entries of runs: by their difference to those that it has, or else by
-// reading them all.
+// load makes the table have the entries of runs. It applies the difference to the table's current
+// runs if it can, and otherwise reads all runs into a new table.
 func (s *Preloader) load(ctx context.Context, runs []*entry, schemas []*metapb.Schema, budget int64) error {
 	if s.table != nil {
 		s.table.store.SetBudget(budget)
@@ -176,8 +179,9 @@ func (s *Preloader) load(ctx context.Context, runs []*entry, schemas []*metapb.S
 	return nil
 }
 
-// catchUp brings the table to the entries of runs, if that takes at most limit bytes of runs; 0: no
-// limit. After an error, or a panic of the program's codecs, there is no table any more.
+// catchUp applies the difference between the table's runs and the given ones. It fails if that
+// would read more than limit bytes, unless limit is 0. After an error, or a panic in the program's
+// codecs, the table may be half updated, so the preloader no longer has one.
 func (s *Preloader) catchUp(ctx context.Context, runs []*entry, schemas []*metapb.Schema, limit int64) error {
 	t := s.table
 	if s.table = nil; t == nil {
@@ -216,9 +220,9 @@ func containsAll(all, some []*metapb.Schema) bool {
 	})
 }
 
-// handOver gives the table of b, whose run list has been restored, the entries of all its runs. It
-// reports false, and leaves that table empty, if it can't prove that it has them. It waits for a running
-// Preload only if that may load a table.
+// handOver brings the preloaded table to the restored run list of b, and moves its entries into the
+// table of b. If that is not possible, it returns false and leaves the table of b empty. It waits
+// for a running Preload only if the preloader loads entries.
 func (s *Preloader) handOver(ctx context.Context, b *Backend, schemas []*metapb.Schema) (loaded bool, _ error) {
 	if s.filesOnly() {
 		s.o.Log.Info("keyed state is restored with the preloaded files", "remaining_bytes", s.Remaining())
@@ -248,8 +252,8 @@ func (s *Preloader) handOver(ctx context.Context, b *Backend, schemas []*metapb.
 	return err == nil, nil
 }
 
-// Close frees the memory and removes the folder, after a call of Preload that is running. It may be
-// called again.
+// Close waits for a running Preload, frees the memory and removes the folder. It may be called more
+// than once.
 func (s *Preloader) Close() error {
 	s.turn <- struct{}{}
 	defer s.unlock()

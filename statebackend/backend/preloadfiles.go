@@ -13,9 +13,10 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// This file has the files of a Preloader. Each is in the preloader's folder, and is referenced in
-// the Cache, where any restore finds it. A restore takes from the preloader itself only what it
-// would have to compute: the indexes, and the runs that are rewritten for a cold tier.
+// This file manages the files of a Preloader. Each file is in the preloader's folder and is also
+// linked into the Cache, where any restore finds it. A restore takes from the preloader itself only
+// what it would otherwise have to compute: the indexes, and the runs that were rewritten for a cold
+// tier.
 
 // copyID identifies the local copy of a run. Only the files of its visible key groups are copied.
 type copyID struct {
@@ -30,7 +31,7 @@ func copyIDOf(r run.Run) copyID {
 // runCopy is the local copy of a run, or as much of it as has arrived.
 type runCopy struct {
 	files     []*fileCopy // the slice does not change
-	rewritten *entry      // the run as SSTables, with its indexes; nil: none. It is set with Preloader.mu locked
+	rewritten *entry      // the run rewritten as SSTables, or nil; set with Preloader.mu locked
 }
 
 // fileCopy is the local copy of a file. Of its coldFile only the path and the indexes are used.
@@ -38,13 +39,13 @@ type fileCopy struct {
 	*coldFile
 	e         *entry // the run as the last checkpoint lists it: a file may move from a pack to an object
 	here      bool
-	cached    *keptCopy // nil: the cache does not have it
+	cached    *keptCopy // the reference to the file in the cache, or nil
 	remaining remainingBytes
 }
 
-// wants reports whether the preloader keeps a copy of e. A table without a cold tier needs only
-// small runs: the next checkpoint may replace them, and they may be deleted before the switch reads
-// them.
+// wants reports whether the preloader keeps a local copy of e. A preloader with a table and no cold
+// tier needs only the small runs. The running job may merge and delete those at any time, but the
+// next difference must still read them (delta.go).
 func (s *Preloader) wants(e *entry) bool {
 	return e.run.Inline == nil && (s.filesOnly() || s.o.Runs.Cold || e.run.Bytes <= mergeNewestBytes)
 }
@@ -52,7 +53,8 @@ func (s *Preloader) wants(e *entry) bool {
 // rewrites reports whether a restore would rewrite e.
 func (s *Preloader) rewrites(e *entry) bool { return s.o.Runs.Cold && needsRewrite(e.run) }
 
-// findFiles takes those files of runs that are on this host, and returns the others.
+// findFiles links those files of runs that are already on this host, and returns the files that
+// must be downloaded or verified.
 func (s *Preloader) findFiles(runs []*entry) (missing []*fileCopy) {
 	for _, e := range runs {
 		if !s.wants(e) {
@@ -77,11 +79,11 @@ func (s *Preloader) findFiles(runs []*entry) (missing []*fileCopy) {
 	return missing
 }
 
-// find links f if it is on this host, and notes how many bytes it lacks. It returns the fetch that
-// is still needed, or nil.
+// find links f if the file is on this host, and records how many bytes remain to be downloaded. It
+// returns the fetch that must still be finished, or nil.
 //
-// A copy from the cache is verified only if the preloader reads its entries. Running subtasks may
-// have written it a moment ago, and the restore verifies it anyway.
+// A copy from the cache is verified only if the preloader reads its entries. Otherwise that would
+// be wasted work, because the restore verifies the copy anyway.
 func (s *Preloader) find(f *fileCopy) *fetch {
 	l, cache := s.list, s.list.o.Cache
 	if f.here && (f.cached == nil || cache.has(f.cached) && s.stillWhole(f)) {
@@ -107,8 +109,9 @@ func (s *Preloader) find(f *fileCopy) *fetch {
 	return todo
 }
 
-// stillWhole reports whether both names of f still lead to a file of its size. A standby copy keeps a file
-// for days, and a user may clean the disk meanwhile. Other damage shows only when a restore reads the file.
+// stillWhole reports whether the copy f still has the right size, and is still linked into the
+// cache. A standby copy keeps a file for days, and somebody may clean up the disk meanwhile. Other
+// damage is found only when a restore reads the file.
 func (s *Preloader) stillWhole(f *fileCopy) bool {
 	info, err := os.Stat(f.path)
 	if err == nil && info.Size() != f.Size() {
@@ -118,7 +121,7 @@ func (s *Preloader) stillWhole(f *fileCopy) bool {
 	return err == nil && sameFile(f.path, f.cached.path)
 }
 
-// bring makes f arrive, after the downloads that go first.
+// bring downloads or verifies f. It first waits for the downloads with a higher priority.
 func (s *Preloader) bring(ctx context.Context, f *fileCopy) error {
 	cache := s.list.o.Cache
 	files, pieces := cache.preloadLimits(s.o.Background)
@@ -139,7 +142,8 @@ func (s *Preloader) bring(ctx context.Context, f *fileCopy) error {
 	}
 	todo.store, todo.pieces, todo.remaining = s.interruptible(todo.store), pieces, &f.remaining
 	if file := todo.file(); s.o.Background && file.PackSize > 0 {
-		// The end of a pack belongs to its last file. The others would each download it again.
+		// A store reads the end of an object when it opens it. In a pack, only the last file needs those
+		// bytes, and each other file would download them in vain.
 		tail := int64(1)
 		if file.Offset+file.Size == file.PackSize {
 			tail = file.Size
@@ -148,7 +152,8 @@ func (s *Preloader) bring(ctx context.Context, f *fileCopy) error {
 	}
 	err := todo.finish(ctx)
 	if f.here = err == nil; f.here && large {
-		// Gigabytes of dirty pages would delay each fsync of a checkpoint.
+		// The file is synced now, because gigabytes of dirty pages would delay the fsync of each
+		// checkpoint on this host.
 		err = todo.onLocal(os.O_WRONLY, (*os.File).Sync)
 	}
 	if err != nil {
@@ -161,8 +166,9 @@ func (s *Preloader) bring(ctx context.Context, f *fileCopy) error {
 	return nil
 }
 
-// interruptible returns an Opener whose readers are closed when the context of the call ends. That ends
-// their requests. Those of a standby copy wait for their turn.
+// interruptible returns an Opener whose readers are closed when the context of the call ends, which
+// cancels their requests. For a standby copy, each request of these readers also waits for more
+// urgent transfers.
 func (s *Preloader) interruptible(open run.Opener) run.Opener {
 	return func(ctx context.Context, name string) (objstore.Reader, error) {
 		r, err := open(ctx, name)
@@ -200,7 +206,7 @@ func (r *interruptibleReader) Close() error {
 	return r.close()
 }
 
-// local returns the entry that reads the files of c, a copy of e, as they are.
+// local returns an entry that reads the run e from the files of its copy c.
 func (c *runCopy) local(e *entry) *entry {
 	r := e.run
 	for _, f := range c.files {
@@ -209,7 +215,8 @@ func (c *runCopy) local(e *entry) *entry {
 	return &entry{run: r, local: true}
 }
 
-// nearest returns runs, with each that has a complete copy replaced by it.
+// nearest returns a list like runs, in which each run with a complete local copy is replaced by
+// that copy.
 func (s *Preloader) nearest(runs []*entry) []*entry {
 	runs = slices.Clone(runs)
 	for i, e := range runs {
@@ -291,7 +298,8 @@ func (s *Preloader) rewrite(ctx context.Context, e *entry, c *runCopy) error {
 	return nil
 }
 
-// readIndexOf reads the index of f. If that fails at a copy from the cache, it downloads the file.
+// readIndexOf reads the index of f. If that fails for a copy from the cache, the copy may be
+// damaged, so it downloads the file and tries again.
 func (s *Preloader) readIndexOf(ctx context.Context, f *fileCopy) error {
 	err := s.readIndex(ctx, f.coldFile)
 	if err != nil && ctx.Err() == nil && f.cached != nil {
@@ -308,9 +316,9 @@ func (s *Preloader) readIndexOf(ctx context.Context, f *fileCopy) error {
 	return nil
 }
 
-// readIndex reads the timer index of f, and reads and maps its index, unless that is done. The file does
-// not stay open, and an index that can't be mapped is left to the restore, because running subtasks need
-// descriptors and memory.
+// readIndex reads the timer index of f, and reads and maps its block index, unless it has done so
+// before. It closes the file again, and drops an index that can't be mapped, because the worker's
+// running subtasks need the descriptors and the memory. The restore then reads that index itself.
 func (s *Preloader) readIndex(ctx context.Context, f *coldFile) error {
 	if f.index.Load() != nil || s.unmapped {
 		return nil
@@ -338,7 +346,7 @@ func (s *Preloader) readIndex(ctx context.Context, f *coldFile) error {
 	return nil
 }
 
-// removeCopiesExcept removes the copies of all other runs than these.
+// removeCopiesExcept removes the local copy of each run that is not in runs.
 func (s *Preloader) removeCopiesExcept(runs []*entry) {
 	wanted := map[copyID]bool{}
 	for _, e := range runs {
@@ -364,8 +372,8 @@ func (s *Preloader) removeCopiesExcept(runs []*entry) {
 	}
 }
 
-// takeRewritten links the SSTables that the list's preloader has written for e to the list's
-// folder, as the files of e. It reports whether there are any.
+// takeRewritten reports whether the list's preloader has rewritten e as SSTables. If so, it links
+// these into the list's folder, and makes them the files of e.
 func (l *List) takeRewritten(e *entry, id string) bool {
 	s := l.preloader
 	if s == nil {
@@ -406,8 +414,8 @@ func (l *List) takeIndexes(e *entry) {
 	}
 }
 
-// takeIndex moves the indexes of from to f, if both are links to one file: the tail of any other copy has
-// not been compared with its digest.
+// takeIndex moves the indexes of from to f, but only if both are links to the same file. Reading an
+// index verifies the tail of that file, and the tail of any other copy would stay unverified.
 func (l *List) takeIndex(f, from *coldFile) {
 	if from.index.Load() == nil || !sameFile(f.path, from.path) {
 		return

@@ -6,20 +6,21 @@ import (
 	"time"
 )
 
-// This file orders the transfers of a worker. Records wait for the downloads of a restore, so these
-// go first. The fetch before a move follows, and standby copies (PreloaderOptions.Background) come
-// last.
+// This file gives priorities to the downloads of a worker. Those of a restore go first, because
+// records wait for them. The preload before a move follows, and standby copies
+// (PreloaderOptions.Background) come last.
 
 const (
-	// yieldPause is how often a download looks whether those that go first have ended.
+	// yieldPause is the interval at which a waiting download checks whether the more urgent ones have
+	// ended.
 	yieldPause = 100 * time.Millisecond
 	// besideSubtasks is the number of requests that standby copies have in flight while subtasks use the
 	// store. It is not 0, because a busy job uploads all the time, and its copies would never catch up.
 	besideSubtasks = 2
 )
 
-// background has the limits of standby copies. They share no token with other downloads, so a copy that
-// waits holds up nothing.
+// background has the limits for the downloads of standby copies. These share no token with other
+// downloads, so a copy that has to wait delays nothing else.
 type background struct {
 	files    chan struct{} // like Cache.preloads
 	pieces   chan []byte   // like Cache.pieces
@@ -33,15 +34,16 @@ func newBackground() background {
 	}
 }
 
-// beginUpload notes that a list is uploading until it calls the result.
+// beginUpload records that a list is uploading files, so that standby copies slow down. The caller
+// must call end afterwards.
 func (c *Cache) beginUpload() (end func()) {
 	c.background.uploads.Add(1)
 	return func() { c.background.uploads.Add(-1) }
 }
 
-// preloadLimits returns the tokens for the large files of a preloader, and the buffers for its
-// requests. In a worker whose subtasks upload files, it gets half as many buffers as a restore, and
-// none of the restore's.
+// preloadLimits returns the semaphore for the large files of a preloader, and the buffers for its
+// requests. If the worker also runs subtasks that take checkpoints, the preloader gets a separate
+// pool of half the size, so that it leaves bandwidth to them.
 func (c *Cache) preloadLimits(background bool) (files chan struct{}, pieces chan []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -54,7 +56,8 @@ func (c *Cache) preloadLimits(background bool) (files chan struct{}, pieces chan
 	return c.preloads, c.pieces
 }
 
-// yield waits until the downloads that go before those of a preloader have ended.
+// yield waits until no download with a higher priority is running. background says that the caller
+// downloads a standby copy, which also yields to other preloads.
 func (c *Cache) yield(ctx context.Context, background bool) error {
 	for ctx.Err() == nil && (len(c.downloads) > 0 || background && len(c.preloads) > 0) {
 		select {
@@ -65,7 +68,8 @@ func (c *Cache) yield(ctx context.Context, background bool) error {
 	return context.Cause(ctx)
 }
 
-// inBackground makes one request for a standby copy, when it is its turn.
+// inBackground makes one request for a standby copy. It waits for more urgent downloads, and limits
+// the number of requests while subtasks use the store.
 func (c *Cache) inBackground(ctx context.Context, request func() (int, error)) (int, error) {
 	if err := c.yield(ctx, true); err != nil {
 		return 0, err

@@ -7,8 +7,8 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// remainingBytes counts the bytes of one file that are still to be downloaded, as a part of those
-// of its list or preloader. A nil remainingBytes counts nothing.
+// remainingBytes counts the bytes of one file that are still to be downloaded, and keeps the total
+// of its list or preloader up to date. A nil remainingBytes ignores subtract.
 type remainingBytes struct {
 	total *atomic.Int64
 	bytes atomic.Int64
@@ -16,8 +16,8 @@ type remainingBytes struct {
 
 func (n *remainingBytes) set(bytes int64) { n.total.Add(bytes - n.bytes.Swap(bytes)) }
 
-// subtract notes that some bytes have arrived. One remains until set is called, because the size is an
-// estimate and a download may be repeated.
+// subtract records that some bytes have arrived. It never lowers the count below one byte, because
+// the size is only an estimate and a download may be repeated. Only set marks the file as complete.
 func (n *remainingBytes) subtract(bytes int64) {
 	for n != nil {
 		before := n.bytes.Load()
@@ -29,7 +29,8 @@ func (n *remainingBytes) subtract(bytes int64) {
 	}
 }
 
-// size estimates the bytes of the part, because only the file's index has their number.
+// size estimates the number of bytes to download. The exact number is in the file's index, which
+// has not been read yet.
 func (f *fetch) size() int64 {
 	file := f.file()
 	if f.groups == stream.AllKeyGroups || file.PackSize > 0 {

@@ -10,8 +10,8 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// maxRuns limits the length of the list. Eviction runs of different bundles do not overlap, but
-// each is an object.
+// maxRuns is the length of the list above which a rebase merges runs even if few of them overlap.
+// Eviction runs of different bundles do not slow down reads, but each is an object in the store.
 const maxRuns = 256
 
 func runsOf(entries []*entry) run.List {
@@ -23,17 +23,20 @@ func runsOf(entries []*entry) run.List {
 }
 
 const (
-	// maxOverlap is the number of runs at a key that an ack may list; Finish merges runs to keep
-	// it. The rebase keeps the list shorter, so that Finish rarely has to: it starts when more than
-	// rebaseOverlap runs overlap in addition to the newest, and has until the next cut. A lower
-	// number means a little more writing: 4,096 equal cuts are rewritten 5.7 times with 8, 7.5
-	// times with 6, and 10 times with 5.
+	// maxOverlap is the number of runs with the same key group that an ack may list. If there are
+	// more, Finish merges some before the ack.
+	//
+	// A rebase starts earlier, when more than rebaseOverlap runs overlap besides the newest one. It
+	// then has the time until the next cut, so Finish rarely has to merge. Lower limits cause a little
+	// more writing: with 4,096 equal cuts, each entry is rewritten 5.7 times at a limit of 8, 7.5
+	// times at 6, and 10 times at 5.
 	maxOverlap    = 8
 	rebaseOverlap = 6
 )
 
-// plan chooses adjacent runs to be merged in the background: entries[from:to]; from == to: none. If
-// a rebase was late, because other lists had their turn, it begins with small runs.
+// plan chooses the adjacent runs entries[from:to] that a rebase merges next. from equals to if no
+// merge is needed. If the list has grown while other lists were rebased, plan begins with small
+// runs, which reduces the overlap soonest.
 func plan(entries []*entry) (from, to int) {
 	list := runsOf(entries)
 	if list.Overlap() > rebaseOverlap+1 {
@@ -45,26 +48,29 @@ func plan(entries []*entry) (from, to int) {
 	return from, to
 }
 
-// WantsFull reports whether the next cut should have every entry of a store with that many, if the
-// store can do that. It then replaces all runs, which costs less than merging them if there is
-// little state, or if each cut has most of it anyway: counting 1,000,000 keys with a checkpoint each
-// second is 1.2 times as fast. With much state of which little changes, it would delay the ack,
-// which a rebase does not.
+// WantsFull reports whether the next cut should be full, for a table with the given number of
+// entries. A full cut replaces all runs, so it saves the rebase that would be due.
+//
+// That is cheaper if there is little state, or if each cut has most of the state anyway: a job that
+// counts 1,000,000 keys with a checkpoint each second is 1.2 times as fast. With much state of
+// which little changes, a full cut would delay the ack, which a rebase does not.
 func (l *List) WantsFull(stored int) bool {
 	entries := l.copyEntries()
 	if len(entries) <= rebaseOverlap || l.Bytes() > fullBytes && !changesDominate(entries, stored) || l.rebasing() {
 		return false
 	}
-	// After the next cut, entries are all runs but the newest.
+	// Plan as a rebase would after the next cut, when the current runs are all runs but the newest.
 	from, to := runsOf(entries).PlanRebase(rebaseOverlap)
 	return from == 0 && to > 0
 }
 
-// fullBytes of runs are written in ~50 ms.
+// fullBytes is the size of the runs up to which a full cut is always cheap enough. Writing so many
+// bytes takes about 50 ms.
 const fullBytes = 16 << 20
 
-// changesDominate reports whether the newest run has at least half of the stored entries, and half the
-// bytes of the largest run: a few large values that do not change may be most of the state.
+// changesDominate reports whether the last cut had most of the state. The newest run must have at
+// least half of the stored entries, and half the bytes of the largest run. The count alone would
+// mislead if most of the bytes are in a few large values that do not change.
 func changesDominate(entries []*entry, stored int) bool {
 	newest, largest := entries[len(entries)-1].run, int64(0)
 	for _, e := range entries {
@@ -73,12 +79,13 @@ func changesDominate(entries []*entry, stored int) bool {
 	return 2*newest.Entries >= uint64(stored) && 2*newest.Bytes >= largest
 }
 
-// rebaseTurn is held by the running rebase: one for all lists of the process, because its
+// rebaseTurn is a semaphore that lets one rebase run at a time in the whole process, because the
 // CPUs are needed for records.
 var rebaseTurn = make(chan struct{}, 1)
 
-// rebase runs in its own goroutine until no more than rebaseOverlap runs overlap in addition to the
-// newest. It delays an ack only while it replaces runs in the list.
+// rebase is a background compaction. It runs in its own goroutine until at most rebaseOverlap runs
+// overlap besides the newest one. It delays an ack only for the moment in which it replaces runs in
+// the list.
 type rebase struct {
 	done chan struct{}
 }
@@ -132,19 +139,24 @@ func (l *List) startRebase() {
 	})
 }
 
-// noteBehind decides whether merges yield to other goroutines. Usually they do, so that they delay no record. On a
-// host without spare CPU time they would then hardly advance, while evictions add runs, each of which slows
-// down every read of the cold tier. The caller holds mu.
+// noteBehind decides whether merges yield the CPU to other goroutines. They usually do, so that
+// they delay no record. On a host without spare CPU time they would then hardly advance, while
+// evictions keep adding runs that slow down every read of the cold tier. So merges stop yielding
+// once too many runs overlap. The caller holds mu.
 func (l *List) noteBehind() {
 	l.behind.Store(len(l.mu.entries) > behindOverlap && runsOf(l.mu.entries).Overlap() > behindOverlap)
 }
 
-// behindOverlap runs at a key add about 2 µs to a read of the cold tier, for their filters.
+// behindOverlap is the overlap above which merges stop yielding. Checking the filters of so many
+// runs adds about 2 µs to each read of the cold tier.
 const behindOverlap = 2 * maxOverlap
 
-// rebaseable returns the runs that a rebase may merge: those before the newest, so that a cut finds
-// a small run to merge with. Runs that the cold tier still reads in the store or that are lost,
-// and all before them, must stay. The caller holds mu.
+// rebaseable returns the runs that a rebase may merge. The caller holds mu. Three kinds of runs are
+// left out:
+//   - the newest run, so that the next cut finds a small run to merge with;
+//   - pinned and lost runs, and all runs before them (see fixed);
+//   - while an ack is being prepared, the run of its cut and all later ones. A merge across the cut
+//     would put changes from after the barrier into the snapshot.
 func (l *List) rebaseable() []*entry {
 	from, to := l.fixed(), max(l.fixed(), len(l.mu.entries)-1)
 	if l.mu.listing {
@@ -153,8 +165,9 @@ func (l *List) rebaseable() []*entry {
 	return slices.Clone(l.mu.entries[from:to])
 }
 
-// rebase merges adjacent runs until few enough overlap. It reads runs, never the table. Tombstones
-// are left out only if the oldest run is merged.
+// rebase merges adjacent runs until few enough overlap. It reads only runs and never the table, so
+// it needs no coordination with records. A merge drops tombstones only if it includes the oldest
+// run. Otherwise the deleted keys of older runs would reappear.
 func (l *List) rebase(ctx context.Context) error {
 	for {
 		m, oldest, err := l.beginMerging()
@@ -163,7 +176,7 @@ func (l *List) rebase(ctx context.Context) error {
 		}
 		e, err := l.merge(ctx, m.old, oldest, 0)
 		switch {
-		case !l.contains(m.old): // a cut has replaced the runs, and may have removed their files
+		case !l.contains(m.old): // a full cut has replaced the runs, so missing files are no error
 			err = nil
 		case e != nil && l.o.MemoryLimit == 0:
 			l.uploadMerged(ctx, e)
@@ -186,13 +199,14 @@ func (l *List) uploadMerged(ctx context.Context, e *entry) {
 	e.stored = l.store(ctx, e) == nil
 }
 
-// beginMerging chooses the runs to merge next; nil: none. oldest is true if the oldest run is among
-// them. No cut merges these runs meanwhile.
+// beginMerging chooses the runs that the rebase merges next, and reserves them, so that no snapshot
+// merges them too. m is nil if nothing needs merging. oldest is true if the oldest run of the list
+// is among them.
 func (l *List) beginMerging() (m *merging, oldest bool, err error) {
 	l.change.Lock()
 	defer l.change.Unlock()
-	// Eviction runs may follow the inline run of the last cut. The next ack would replace it by a
-	// file, which must not happen during the merge.
+	// If eviction runs follow an inline run, the next ack would replace that run by a file. It is
+	// replaced now instead, because a run must not change while it is being merged.
 	if err := l.writeOlderInline(l.copyEntries()); err != nil {
 		return nil, false, err
 	}
@@ -208,14 +222,17 @@ func (l *List) beginMerging() (m *merging, oldest bool, err error) {
 	return l.mu.merging, from == 0 && below == 0, nil
 }
 
-// mergeNewest merges the newest runs of the current ack until no more than maxOverlap overlap at a
-// key. It leaves the runs that a rebase is merging to the rebase, and waits for it only if one of
-// the two newest runs at a key is among them. That is rare: the rebase must have waited for its
-// turn during several cuts. The mailbox goroutine does not wait, because the cut is durable
-// already. The caller holds finish and change.
+// mergeNewest merges the newest runs of the current ack until at most maxOverlap runs overlap. The
+// mailbox goroutine does not wait for this, because the cut is durable already. The caller holds
+// finish and change.
 //
-// Restored runs that a cold tier reads in the checkpoint folder must stay in the list. With o of
-// them at a key, up to max(maxOverlap, o+minNewRuns) runs are listed until they have been copied.
+// mergeNewest does not touch the runs that a rebase is merging. It waits for that rebase only if
+// too few other runs are left to merge. That is rare, because the rebase must have been waiting for
+// its turn during several cuts.
+//
+// Restored runs that the cold tier still reads in the checkpoint storage can't be merged. If o of
+// them overlap, an ack may list max(maxOverlap, o+minNewRuns) runs for a key until they have been
+// copied.
 func (l *List) mergeNewest(ctx context.Context) (written int64, err error) {
 	for {
 		entries := l.listed()
@@ -231,7 +248,9 @@ func (l *List) mergeNewest(ctx context.Context) (written int64, err error) {
 		young := list[first:]
 		allowed := max(minRuns, maxOverlap-list[:first].Overlap())
 		from, to := young.PlanSmall(allowed, mergeNewestBytes)
-		if from < to && !entries[first+from].own { // after a restore results wait for this ack, and no rebase has had time
+		// The plan includes restored runs, which no rebase has had time to merge. Results have been
+		// waiting for this ack since the restore, so only the necessary minimum is merged.
+		if from < to && !entries[first+from].own {
 			from, to = young.PlanSmall(allowed, 0)
 		}
 		if from == to && len(list) > maxAckRuns && len(young) > 1 {
@@ -272,9 +291,9 @@ func (l *List) tooLongToStop() bool {
 	return list.Overlap() > 2*maxOverlap || len(list) > maxAckRuns
 }
 
-// mergeNewestBytes limits the runs that mergeNewest merges beyond those needed for this ack: ~0.2 s
-// of work. Larger merges are left to the rebase. A restored list may have gigabytes in runs of
-// equal size.
+// mergeNewestBytes limits how much mergeNewest merges beyond what the current ack requires. Merging
+// so many bytes takes about 0.2 s, and larger merges are left to the rebase. Without the limit, a
+// restored list with gigabytes in runs of equal size would be merged before an ack.
 const mergeNewestBytes = 32 << 20
 
 // minNewRuns is the number of runs that cuts may add to restored runs that cannot be merged yet.
@@ -283,9 +302,9 @@ const minNewRuns = 2
 // maxAckRuns is the greatest number of runs in an ack, whether or not they overlap.
 const maxAckRuns = 2 * maxRuns
 
-// unmergeable returns the number of entries at the front that must not be merged now: those that a
-// rebase is merging, until busy is closed, or that are pinned or lost (busy is nil), and all
-// before them.
+// unmergeable returns the number n of runs at the front of entries that a snapshot must not merge
+// now. If the last of them is being merged by a rebase, busy is closed when that merge ends. If it
+// is pinned or lost, busy is nil.
 func (l *List) unmergeable(entries []*entry) (n int, busy chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -298,8 +317,9 @@ func (l *List) unmergeable(entries []*entry) (n int, busy chan struct{}) {
 	return n, nil
 }
 
-// waitFor waits until a rebase has merged its runs, which changes the list. The caller holds
-// change.
+// waitFor waits until a rebase has closed done. The caller holds change, and waitFor releases that
+// lock meanwhile, because the rebase needs it to replace its runs. So the list may have changed
+// when waitFor returns.
 func (l *List) waitFor(ctx context.Context, done chan struct{}) error {
 	l.change.Unlock()
 	defer l.change.Lock()
@@ -332,8 +352,8 @@ func (l *List) mergeAll(ctx context.Context) (written int64, err error) {
 	return written, l.removeLocal(old)
 }
 
-// exchange replaces the runs of m by e. If good is false, or a cut with every
-// entry has replaced the runs meanwhile, it removes e.
+// exchange ends a merge by replacing the runs of m with its result e. It discards e instead if the
+// merge has failed (good is false), or if a full cut has replaced those runs meanwhile.
 func (l *List) exchange(m *merging, e *entry, good bool) error {
 	l.change.Lock()
 	defer l.change.Unlock()

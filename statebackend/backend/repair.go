@@ -12,11 +12,11 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// Repair notes that the runs with these ids are damaged or missing in the checkpoint storage. The
-// next snapshot writes those again that are in the list: by a cut with every entry if all are in
-// memory, and otherwise from the local files.
+// Repair marks the runs with these ids as lost, because they are damaged or missing in the
+// checkpoint storage. The next snapshot writes their entries again. If all entries are in memory,
+// it does so with a full cut, and otherwise from the runs' local files.
 //
-// Without runs, it makes the next cut have every entry if all are in memory, and nothing else.
+// If runs is empty, Repair only asks for a full cut, which is taken if all entries are in memory.
 func (b *Backend) Repair(runs []string) {
 	b.cuts.wantFull = b.cuts.wantFull || len(runs) == 0
 	l := b.list
@@ -44,9 +44,9 @@ func (l *List) lostRuns() []*entry {
 // read gigabytes, and delays a checkpoint.
 const rewritePause = 10 * time.Minute
 
-// rewriteLost writes the lost runs of s again that its cut has not replaced. A run for which that
-// fails stays in the list, and s.unrepaired says why: failing the snapshot or the attempt would only
-// restore the job from the damaged file. The caller holds finish and change.
+// rewriteLost writes each lost run of s again, unless a full cut has replaced it. If that fails,
+// the run stays in the list, and s.unrepaired says why. The snapshot itself does not fail: that
+// would end in a restart from the damaged file (I53). The caller holds finish and change.
 func (l *List) rewriteLost(ctx context.Context, s *Snapshot) (written int64, err error) {
 	for _, e := range s.lost {
 		for busy := l.merges(e); busy != nil; busy = l.merges(e) {
@@ -77,7 +77,8 @@ func (l *List) rewriteLost(ctx context.Context, s *Snapshot) (written int64, err
 	return written, nil
 }
 
-// merges returns the channel of a rebase that is merging e, or nil.
+// merges returns a channel that is closed when the rebase that is merging e ends. It returns nil if
+// e is not being merged.
 func (l *List) merges(e *entry) chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -87,9 +88,12 @@ func (l *List) merges(e *entry) chan struct{} {
 	return nil
 }
 
-// rewriteLocal writes a new run from the local files of e; nil if it has no entries. In a folder
-// these may be hard links of the damaged files, which the checksums of their blocks then show. It
-// then tries the stored files, which someone may have put back. The caller holds change.
+// rewriteLocal writes a new run from the local files of e, and returns nil if that run would be
+// empty. The caller holds change.
+//
+// If the checkpoint storage is on the same file system, the local files may be hard links to the
+// damaged ones, and their checksums fail. rewriteLocal then tries the files in the storage, which
+// somebody may have restored from a backup.
 func (l *List) rewriteLocal(ctx context.Context, e *entry) (*entry, error) {
 	l.mu.Lock()
 	// from is not in the list, so damage to it does not fail the attempt (noteDamage).
@@ -111,8 +115,9 @@ func (l *List) rewriteLocal(ctx context.Context, e *entry) (*entry, error) {
 	return fresh, err
 }
 
-// fixed returns the number of runs at the front that must not be merged: the last of them is pinned
-// or lost. A merge that finds damage may fail the attempt. The caller holds mu.
+// fixed returns the number of runs at the front of the list that must not be merged, up to the last
+// one that is pinned or lost. A pinned run must stay in the acks, and a merge that reads a lost run
+// could fail the attempt. The caller holds mu.
 func (l *List) fixed() int {
 	for i, e := range slices.Backward(l.mu.entries) {
 		if e.pinned || e.lost {

@@ -16,8 +16,11 @@ import (
 
 // Phase is the phase of a snapshot.
 //
-//	writing ──► durable   the run is on the local disk and in the list
-//	    └─────► failed    it never will be: the cut's keys are dirty again
+//	writing ──► durable   the cut's run is on the local disk and in the list
+//	    └─────► failed    the run will never be in the list, so the cut's keys are dirty again
+//
+// The upload follows in the phase durable. If the upload fails, the run stays in the list, and the
+// next snapshot uploads it.
 type Phase uint8
 
 // Phases of a snapshot.
@@ -33,18 +36,19 @@ type Snapshot struct {
 	ID      stream.CheckpointID
 	Cut     *table.Cut
 	l       *List
-	prev    *Snapshot // the cut before, if it was still being written
+	prev    *Snapshot // the previous snapshot, if that was still being written at the freeze
 	schemas []*metapb.Schema
 	full    bool     // MakeFull was called
-	last    bool     // of Backend.FreezeLast
+	last    bool     // the snapshot is for a stop; see Backend.FreezeLast
 	lost    []*entry // the runs to be written again; see Backend.Repair
 	packing *member  // the subtask's part in the packs of this checkpoint
 
-	// afterFailed is set by Finish if the cut before has failed. This cut lacks its tombstones, so it
-	// is valid only if it replaces all runs.
+	// afterFailed is set by Finish if the previous cut has failed. The deletions of that cut are in no
+	// run, and this cut has no tombstones for them. So this cut is valid only if it replaces all runs:
+	// behind older runs, the deleted keys would reappear.
 	afterFailed bool
 	unverified  bool   // set by Finish; see statebackend.Result
-	unrepaired  string // likewise
+	unrepaired  string // set by Finish; see statebackend.Result
 
 	mu struct {
 		sync.Mutex
@@ -53,12 +57,13 @@ type Snapshot struct {
 	done chan struct{} // closed when the phase is no longer Writing
 }
 
-// ErrPrevious: the cut before failed, and this one has only the changes since. The next cut has the
-// changes of both.
+// ErrPrevious fails a snapshot that was frozen while the previous cut was being written, if that
+// cut has failed. This snapshot has only the changes since the previous freeze, so a restore of it
+// would lose the earlier ones. The next cut has the changes of both.
 var ErrPrevious = errors.New("the cut before this one has failed, and this one has only the changes since")
 
-// Snapshot returns the snapshot of a cut. prev is the last one, if it was not resolved at the
-// freeze. It is called by the mailbox goroutine.
+// Snapshot returns the snapshot of cut c. prev is the previous snapshot if its result was not known
+// at the freeze, and otherwise nil. Only the mailbox goroutine may call Snapshot.
 func (l *List) Snapshot(id stream.CheckpointID, c *table.Cut, prev *Snapshot, schemas []*metapb.Schema) *Snapshot {
 	return &Snapshot{ID: id, Cut: c, l: l, prev: prev, schemas: schemas, packing: l.o.Packer.join(id), done: make(chan struct{})}
 }
@@ -70,8 +75,8 @@ func (s *Snapshot) Phase() Phase {
 	return s.mu.phase
 }
 
-// Fail gives up a snapshot that will not be acked. It reports whether the cut has failed, which it
-// cannot once its run is durable.
+// Fail gives up a snapshot that will not be acked. It returns false if the snapshot's run is
+// already in the list, where it then stays for the next snapshot.
 func (s *Snapshot) Fail() bool {
 	s.packing.leave()
 	s.l.retractAck(s.ID)
@@ -95,6 +100,8 @@ func (s *Snapshot) MakeFull() { s.full = true }
 // Finish implements statebackend.Snapshot.
 func (s *Snapshot) Finish(ctx context.Context) (statebackend.Result, error) {
 	defer s.packing.leave()
+	// Runs must enter the list in the order of their cuts. If the previous run came after this one,
+	// its older values would hide the newer ones.
 	if prev := s.prev; prev != nil {
 		select {
 		case <-prev.done:
@@ -116,7 +123,7 @@ func (s *Snapshot) Finish(ctx context.Context) (statebackend.Result, error) {
 	if err == nil {
 		s.l.deleteUnlisted(ctx)
 	}
-	s.l.startRebase() // tries an earlier rebase again, whether or not this cut has failed
+	s.l.startRebase() // even after an error, because an earlier rebase may have failed too
 	if err != nil {
 		return statebackend.Result{}, err
 	}
@@ -177,16 +184,18 @@ func (l *List) listCut(ctx context.Context, s *Snapshot) (runs []*metapb.Run, wr
 	return runs, written, nil
 }
 
-// addCut writes the cut's run and adds it to the list: from then on the snapshot is durable. A cut
-// that has every entry replaces the whole list, and one that follows an inline run is merged with
-// it. early is that of run.Options.
+// addCut writes the cut's run and adds it to the list, which makes the snapshot durable. A full cut
+// replaces the whole list, unless some runs are pinned. If the newest run is inline, the cut is
+// merged with it, because only the last run of an ack may be inline. For early, see
+// run.Options.Early.
 func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (written int64, err error) {
 	old := l.copyEntries()
 	var e *entry
 	if s.Cut.Len() > 0 {
 		o := l.nextRun(l.o.InlineLimit)
 		o.Early = early
-		// Evictions wait for this run, and a sync would wait for their files. The upload syncs it.
+		// Once the cold tier is in use, the sync is left to the upload. Evictions wait until this run is
+		// in the list, and a sync would also have to flush their unsynced files.
 		o.Unsynced = l.spilled.Load()
 		if e, err = write(ctx, o, func(w *run.Writer) error { return s.Cut.Encode(w) }); err != nil {
 			return 0, err
@@ -198,7 +207,9 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 	l.mu.Lock()
 	pinned := l.pinned() > 0
 	l.mu.Unlock()
-	if s.Cut.Full() && pinned { // each such cut adds all the state to the list
+	// A full cut can't replace pinned runs, so it adds the whole state to the list once more. The runs
+	// should therefore be unpinned before the next full cut.
+	if s.Cut.Full() && pinned {
 		l.unthrottle()
 	}
 	switch {
@@ -223,8 +234,10 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 	default:
 		old = nil
 	}
-	l.place(old, e, s) // before the mailbox goroutine can evict entries that were changed after the cut
-	l.o.Wake()         // it frees the copies, for which records may be waiting
+	// The end of the cut is marked in the same step that makes it durable, because the mailbox
+	// goroutine may evict later changes immediately afterwards (I38).
+	l.place(old, e, s)
+	l.o.Wake() // the mailbox goroutine can now free the frozen copies, for which records may be waiting
 	err = l.removeLocal(old)
 	if e == nil {
 		return 0, err
@@ -249,7 +262,9 @@ func (l *List) upload(ctx context.Context, id stream.CheckpointID, m *member, st
 	l.keep(id, entries)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.Damaged(); err != nil { // such a checkpoint would subsume one that may be intact
+	// A checkpoint with a damaged run must not complete: it would subsume an older one that may be
+	// intact.
+	if err := l.Damaged(); err != nil {
 		return nil, err
 	}
 	runs := make([]*metapb.Run, len(entries))

@@ -9,8 +9,8 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// storers is the number of files that a list uploads at the same time: several are faster than one
-// if the store is remote.
+// storers is the number of files that a list uploads at the same time. Parallel uploads hide the
+// latency of a remote store.
 const storers = 4
 
 // storing uploads files for one ack. The first error ends all uploads.
@@ -58,7 +58,8 @@ func (s *storing) begin(f run.File) {
 	})
 }
 
-// each uploads the files of entries that have no place yet, except those in except.
+// each uploads those files of entries that are neither stored yet nor in except, and waits for the
+// uploads.
 func (s *storing) each(entries []*entry, except map[smallFile]bool) error {
 	var begun []smallFile
 	for _, e := range entries {
@@ -81,8 +82,9 @@ func (s *storing) each(entries []*entry, except map[smallFile]bool) error {
 	return context.Cause(s.ctx)
 }
 
-// early returns begin if the run of sn, which is being written, will be listed without being
-// merged: its first files are then uploaded while the others are written. Otherwise it returns nil.
+// early decides whether the first files of the run of sn are uploaded while its other files are
+// still being written. If so, it returns the function that begins an upload. It returns nil if the
+// store is local, or if the run will be merged before the ack, which would make the upload useless.
 // The caller holds change, so the list does not change meanwhile.
 func (s *storing) early(sn *Snapshot) func(run.File) {
 	entries := s.l.copyEntries()

@@ -15,9 +15,10 @@ import (
 // the attempt has ended.
 type uploads struct {
 	unlisted map[string]bool // names of the objects that no ack has listed
-	merged   *entry          // the result of a rebase that is not in the list yet; nil: none
+	merged   *entry          // the uploaded result of a rebase that has not entered the list yet, or nil
 
-	// The last ack, and the objects that it was the first to list. The task may still drop it.
+	// ack is the checkpoint of the last ack, and first has the objects that no earlier ack has listed.
+	// They are kept because the subtask may still discard that ack; see retractAck.
 	ack   stream.CheckpointID
 	first []string
 }
@@ -51,7 +52,8 @@ func (l *List) noteUpload(name string) {
 	l.mu.uploads.unlisted[name] = true
 }
 
-// noteAck leaves the objects of an ack to the coordinator. The caller holds mu.
+// noteAck records that an ack lists the objects of runs, so that from now on the coordinator
+// deletes them. The caller holds mu.
 func (l *List) noteAck(id stream.CheckpointID, runs []*metapb.Run) {
 	u := &l.mu.uploads
 	u.ack, u.first = id, nil
@@ -65,7 +67,8 @@ func (l *List) noteAck(id stream.CheckpointID, runs []*metapb.Run) {
 	}
 }
 
-// retractAck undoes noteAck for an ack that is not sent, unless a later ack may list its objects.
+// retractAck undoes noteAck for an ack that will not be sent, because the coordinator never learns
+// of its objects. It does nothing if a later ack has been prepared, since that one may list them.
 func (l *List) retractAck(id stream.CheckpointID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -94,9 +97,12 @@ func (l *List) deleteUnlisted(ctx context.Context) {
 	}
 }
 
-// takeUnlisted removes the unlisted objects whose runs are not in the list, and returns them.
+// takeUnlisted returns the objects that no ack has listed and whose runs have left the list, and
+// stops tracking them.
 func (l *List) takeUnlisted() []string {
-	l.change.Lock() // the first files of a cut are uploaded before its run is in the list
+	// The first files of a cut are uploaded before its run enters the list. Without this lock, they
+	// would look unused.
+	l.change.Lock()
 	defer l.change.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,13 +14,15 @@ const (
 	// that records which wait for the same disk are hardly delayed.
 	verifyPause = 2500 * time.Microsecond
 	verifyPiece = 256 << 10
-	// maxPauses limits the number of pauses that a long one counts as: 100 ms.
+	// maxPauses limits the credit for a pause that took longer than requested to 100 ms; see
+	// pacedReader.ReadAt.
 	maxPauses = 40
 )
 
-// VerifyInBackground compares the digests of the restored runs, one list at a time in a worker.
-// Readers compare only the tail of a file, and the checksum of each block that they read, so they
-// do not find damage in other blocks. Damaged returns the result.
+// VerifyInBackground verifies the digests of the restored runs, and Damaged reports the result. The
+// lists of a worker take turns. Ordinary reads check only the tail of a file and the blocks that
+// they need. Damage in other blocks would stay unnoticed until the older checkpoints, which may be
+// intact, have been subsumed.
 func (l *List) VerifyInBackground() {
 	var restored []*entry
 	l.mu.Lock()
@@ -42,7 +44,9 @@ func (l *List) VerifyInBackground() {
 		case <-l.life.Done():
 			return
 		}
-		for _, e := range slices.Backward(restored) { // older checkpoints do not list the newest runs
+		// The newest runs are verified first. Older checkpoints do not list them, so the job can still
+		// recover from their damage.
+		for _, e := range slices.Backward(restored) {
 			if !l.retry("verify", e, func() error { return e.run.Verify(l.life, pacedOpener(l.opener(e))) }) {
 				return
 			}
@@ -98,11 +102,12 @@ type pacedReader struct {
 	objstore.Reader
 	ctx   context.Context // ends the pauses
 	after func(time.Duration) <-chan time.Time
-	read  int // bytes since the last pause, minus those that a long pause has earned
+	read  int // bytes read since the last pause; negative after a long pause
 }
 
-// ReadAt implements io.ReaderAt. If all CPUs are busy, a pause lasts much longer than asked
-// for. It then counts as several, because older checkpoints stay until the runs are verified.
+// ReadAt implements io.ReaderAt. If all CPUs are busy, a pause lasts much longer than requested,
+// and so it counts as several pauses. Otherwise the verification would be very slow on a busy host,
+// and the coordinator keeps older checkpoints until it has ended.
 func (r *pacedReader) ReadAt(p []byte, off int64) (int, error) {
 	if r.read += len(p); r.read >= verifyPiece {
 		begin := time.Now()
