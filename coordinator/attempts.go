@@ -51,9 +51,9 @@ type retryState struct {
 
 func (t retryState) pauses() bool { return !t.retryAt.IsZero() }
 
-// isTimeSliced reports whether checkpoints of this kind may take much longer than periodic ones, and
-// are tried again. A full checkpoint gives way only when it expires, because an abort does not end
-// its uploads.
+// isTimeSliced reports whether checkpoints of this kind may take much longer than periodic ones,
+// and are tried again. A full checkpoint gives way only when it expires, because an abort does not
+// end its uploads.
 func isTimeSliced(kind stream.BarrierKind) bool {
 	return kind == stream.SavepointBarrier || kind == stream.FullBarrier
 }

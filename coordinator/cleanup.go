@@ -238,7 +238,7 @@ func (c *Coordinator) jobEnded(now time.Time, e JobEnded, effects []Effect) []Ef
 	clear(c.attempts)
 	c.assigned = true // c.attempts is empty, so c.dead now treats the job's attempts as dead
 	c.notifyAt = time.Time{}
-	if c.sweep == sweepWaiting { // no attempt is left that may still write
+	if c.sweep == sweepWaiting { // no attempt can write any more, so the sweep need not wait
 		c.sweep = sweepIdle
 	}
 	c.keep = c.keep || e.Retain

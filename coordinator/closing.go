@@ -119,7 +119,8 @@ func (c *Coordinator) sourcesToPause(p *checkpoint) (sources []int) {
 	return slices.Compact(sources)
 }
 
-// openPhase lets the sources continue if all subtasks have committed the checkpoint that has closed their phase.
+// openPhase lets the sources continue if all subtasks have committed the checkpoint that has closed
+// their phase.
 func (c *Coordinator) openPhase(effects []Effect) []Effect {
 	p := c.closed
 	if p == nil || slices.ContainsFunc(c.members, func(m member) bool { return m.committed < p.id }) {
@@ -129,7 +130,8 @@ func (c *Coordinator) openPhase(effects []Effect) []Effect {
 	return c.notifyOf(NotifyCompleted{ID: p.id, ClosesPhase: true, Released: p.released}, p.executions(), effects)
 }
 
-// closingScheduled reports whether a checkpoint will be triggered at closeAt, even without periodic ones.
+// closingScheduled reports whether a checkpoint will be triggered at closeAt, even without periodic
+// ones.
 func (c *Coordinator) closingScheduled() bool {
 	if len(c.open) > 0 || !c.canTrigger() {
 		return false

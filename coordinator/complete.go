@@ -151,9 +151,8 @@ func (c *Coordinator) acked(now time.Time, e Acked, effects []Effect) []Effect {
 // store starts writing the _metadata of the oldest checkpoint that has all its acks.
 //
 // Checkpoints are stored one at a time, so that they complete in the order of their ids. If 8
-// completed before 7, sinks would commit up to 8 while 7 became the checkpoint that had completed
-// last. Older checkpoints that still lack acks are aborted, because this one makes them
-// unnecessary.
+// completed before 7, a restart would restore 7 although sinks had committed up to 8. Older
+// checkpoints that still lack acks are aborted, because this one makes them unnecessary.
 func (c *Coordinator) store(now time.Time, effects []Effect) []Effect {
 	if len(c.open) > 0 && c.open[0].state != Pending {
 		return effects
@@ -314,9 +313,10 @@ func (c *Coordinator) close(p *checkpoint) {
 }
 
 // complete marks checkpoint p as complete, after its pointer has been persisted in the HA store.
-// From now on every leader restores p or a newer checkpoint, so the job never again produces the
-// results before p's barrier. Sinks may therefore commit those results (I24), and older checkpoints
-// may be deleted. complete also responds to the requests that p satisfies.
+// From now on every leader restores p or a newer checkpoint, unless those are damaged
+// (recovery.go). So the job does not produce the results before p's barrier again. Sinks may
+// therefore commit those results (I24), and older checkpoints may be deleted. complete also
+// responds to the requests that p satisfies.
 func (c *Coordinator) complete(now time.Time, p *checkpoint, effects []Effect) []Effect {
 	p.enter(Complete)
 	c.close(p)

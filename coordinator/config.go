@@ -91,7 +91,8 @@ const (
 	// Aligned barriers never overtake records.
 	Aligned Alignment = iota
 	// UnalignedAfterTimeout lets a checkpoint's barrier overtake records once the barrier is older
-	// than Config.AlignmentTimeout. The barriers of savepoints stay aligned.
+	// than Config.AlignmentTimeout. Some barriers stay aligned anyway, such as those of savepoints;
+	// see Coordinator.barrier.
 	UnalignedAfterTimeout
 )
 

@@ -14,18 +14,18 @@
 //  2. Each subtask aligns the barrier, stores its snapshot, and acks (packages taskmanager/align
 //     and taskmanager/barriercore). The coordinator collects the acks (Coordinator.acked).
 //  3. After the last ack, the coordinator writes the file _metadata, which lists the files of all
-//     snapshots (Coordinator.store).
+//     snapshots (Coordinator.store, which runs after every event).
 //  4. When _metadata is durable, one transaction in the HA store writes the checkpoint's pointer,
 //     an entry that names that file (Coordinator.metadataWritten).
 //  5. The checkpoint is complete at the moment when that transaction is applied. When the
 //     coordinator learns of it, it tells the sinks to commit, and deletes older checkpoints
 //     (Coordinator.complete).
 //
-// The pointer decides, and not the last ack or the file, because the pointers are all that a new
-// leader reads. Suppose that sinks committed after step 3, and that the leader died before step 4.
-// The next leader would restore the checkpoint before, and the job would publish the same results
-// again (I24). A file could not take the pointer's place either: a deposed leader can still write
-// files, whereas the HA store rejects its transactions (I1).
+// The pointer decides, and not the last ack or the file, because a new leader finds checkpoints
+// only through their pointers. Suppose that sinks committed after step 3, and that the leader died
+// before step 4. The next leader would restore the checkpoint before, and the job would publish the
+// same results again (I24). A file could not take the pointer's place either: a deposed leader can
+// still write files, whereas the HA store rejects its transactions (I1).
 //
 // The transaction may time out and be applied all the same. The coordinator can then neither abort
 // the checkpoint, which would delete files that a pointer names, nor treat it as complete. It reads
@@ -47,7 +47,8 @@
 // attempt. A run is an immutable, sorted set of files with keyed state. A checkpoint is subsumed
 // when newer ones have made it unnecessary. The terminal checkpoint is the job's last one, after
 // the end of its input or for a stop. The source snapshot is the savepoint, or the checkpoint of
-// another job, that the job was started from.
+// another job, that the job was started from. A pin keeps a checkpoint from being deleted while it
+// is copied to a savepoint, or while another job starts from it.
 //
 // # Files
 //
@@ -87,12 +88,12 @@
 //   - I12, I13: objects are deleted when they are no longer needed, and not before (see registry).
 //   - I24: NotifyCompleted is sent only for checkpoints whose pointer is persisted.
 //   - I25: notifications may be lost or repeated.
-//   - I48: no request starves periodic checkpoints or another request, nor is starved by them.
+//   - I48: periodic checkpoints and requested ones, such as savepoints, never starve each other.
 //   - I52: while the newest checkpoint is known to be damaged, no intact checkpoint is deleted.
-//   - I53: failed checkpoints, stops and rescales do not end subtasks that have the only good
-//     state, as far as any read has shown.
-//   - I58: a source begins its next phase, or is released, only when all records that it waits for
-//     have been processed and committed.
+//   - I53: while the newest checkpoint is known or suspected to be damaged, the job is not
+//     restarted, stopped or rescaled, because only its running subtasks have the state.
+//   - I58: a source that waits for earlier records, such as a database's log that waits for the
+//     table's rows, continues only when those records have been processed and committed.
 //
 // Read event.go and effect.go first, then step.go, trigger.go and complete.go.
 //

@@ -204,7 +204,8 @@ type VerifyFile struct {
 //
 // A Repair without Runs asks each subtask that has all its state in memory to write all of it. The
 // coordinator sends that before a stop with a savepoint: the copy to the savepoint would find a
-// damaged older file only after the subtasks, which could have repaired it, are gone.
+// damaged older file only after the subtasks, which could have repaired it, are gone. It does the
+// same for a job that was adopted without a checkpoint (source.go).
 type Repair struct {
 	Runs []string
 	To   []job.Execution

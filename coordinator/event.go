@@ -64,7 +64,7 @@ type Completed struct {
 // listed executions become the current attempts of their subtasks. The attempts that they replace
 // are dead: no leader will adopt them, and their acks are ignored.
 type Deployed struct {
-	Graph      *job.Graph // with the deployed parallelism
+	Graph      *job.Graph // the job graph at the deployed parallelism
 	Executions []job.Execution
 	StateIDs   []*metapb.StateID
 	// NextStateID is the lowest state id that has never been assigned.
@@ -149,7 +149,8 @@ type CheckpointRequested struct {
 	// checkpoint is taken only if the job has none. The response names the newest checkpoint once the
 	// check has passed.
 	Verify bool
-	// Copied says that the checkpoint of this stop will be copied to a savepoint; see Repair.
+	// Copied says that the checkpoint of this stop will be copied to a savepoint. Subtasks then write
+	// their whole state if it is in memory, so that a damaged older file can't fail the copy.
 	Copied bool
 	// LeaveTimers says that this stop need not wait for due timers, because the job that continues
 	// from it fires them; see DeferTimers.
@@ -313,7 +314,8 @@ type FileVerified struct {
 // read a file. It has an effect only if Suspects names a run or a file of the newest checkpoint.
 type ReadFailed struct{ Suspects *metapb.Suspects }
 
-// SourceFound reports that the snapshot that the job was started from is readable and has all its files.
+// SourceFound reports that the snapshot that the job was started from is readable and has all its
+// files.
 type SourceFound struct{}
 
 // FolderChecked is the result of CheckFolder.

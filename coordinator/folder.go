@@ -61,8 +61,8 @@ func (c *Coordinator) folderIsBack(now time.Time) {
 // completed since.
 func (c *Coordinator) FolderMissing() bool { return c.folderMissing }
 
-// Unrestorable reports whether the snapshot that a restart would restore is known or suspected to lack
-// files, so that the job must not be rescaled.
+// Unrestorable reports whether the snapshot that a restart would restore is known or suspected to
+// lack files, so that the job must not be rescaled.
 func (c *Coordinator) Unrestorable() bool {
 	return c.Damaged() || c.Suspected() || c.folderMissing || c.sourceAtRisk()
 }

@@ -74,9 +74,10 @@ func (c *Coordinator) newestUsable() *Completed {
 // the two messages that they may have missed while they had no leader.
 //
 // The Abort covers all ids that may have been triggered and can no longer complete. Without it, a
-// subtask that has acked a stop barrier would stay stopped for ever. NotifyCompleted names the
-// newest completed checkpoint, because the old leader may have died between its transaction and its
-// notification, and sinks would then not commit before the next checkpoint.
+// subtask that has acked a stop barrier would stay stopped until the next barrier, and a job may
+// have no periodic checkpoints. NotifyCompleted names the newest completed checkpoint, because the
+// old leader may have died between its transaction and its notification, and sinks would then not
+// commit before the next checkpoint.
 func (c *Coordinator) adopted(now time.Time, e Adopted, effects []Effect) []Effect {
 	if c.phase >= PhaseFinished {
 		return effects

@@ -57,7 +57,7 @@ func (d Damage) listedBy(m *metapb.CheckpointMetadata) bool {
 // job would replay records whose results sinks are about to commit (I5).
 func (c *Coordinator) resolveRestore(effects []Effect) []Effect {
 	if c.phase >= PhaseFinished {
-		return effects // there is nothing left to run, and soon nothing to restore
+		return effects // the job has ended, and its checkpoints may be deleted
 	}
 	if c.restore != restoreAsked ||
 		slices.ContainsFunc(c.open, func(p *checkpoint) bool { return !p.state.abortable() }) {

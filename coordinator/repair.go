@@ -36,7 +36,8 @@ const (
 // Damaged reports whether the newest checkpoint is known to list a damaged file.
 func (c *Coordinator) Damaged() bool { return len(c.verification.state.Damaged) > 0 }
 
-// StateAtRisk reports whether the running subtasks have, or may have, state that a restart would lose.
+// StateAtRisk reports whether the running subtasks have, or may have, state that a restart would
+// lose.
 func (c *Coordinator) StateAtRisk() bool {
 	return c.stateDamaged() || c.Suspected() || c.sourceAtRisk()
 }

@@ -17,16 +17,17 @@ import (
 //	  │ gave way,      │
 //	  └── expired ─────┘
 //
-// One checkpoint satisfies several requests if their kinds allow it. See attempts.go for their order.
+// One checkpoint satisfies several requests if their kinds allow it. See attempts.go for their
+// order.
 type request struct {
 	trigger string
 	kind    stream.BarrierKind
 	drain   bool // end the sources first; the terminal checkpoint satisfies the request
-	restart bool // see CheckpointRequested.Restart
-	once    bool // see CheckpointRequested.Once
-	verify  bool // see CheckpointRequested.Verify
-	copied  bool // see CheckpointRequested.Copied
-	leaves  bool // see CheckpointRequested.LeaveTimers
+	restart bool // the job restarts after the response; see CheckpointRequested.Restart
+	once    bool // refuse the request if its checkpoint expires
+	verify  bool // verify the checkpoint's files before the response
+	copied  bool // the stop's checkpoint will be copied to a savepoint
+	leaves  bool // the stop leaves due timers to the job that continues from it
 	retryState
 }
 
@@ -136,7 +137,7 @@ func (c *Coordinator) nextRequests() (stream.BarrierKind, []request) {
 		case kind == stream.FullBarrier:
 			return !r.pins()
 		case r.kind == stream.FullBarrier:
-			return false // a savepoint's checkpoint is not necessarily a full one
+			return false // a request for a full checkpoint can't share an incremental one
 		}
 		return kind != stream.CheckpointBarrier || !r.pins()
 	}

@@ -48,7 +48,7 @@ type Coordinator struct {
 	requests  []request                    // requests whose checkpoint is not triggered yet, in order of arrival
 	last      string                       // trigger id of the newest request with CheckpointRequested.Last; see paused
 	drainSent bool                         // DrainSources was sent to the current attempts
-	keep      bool                         // keep checkpoints even if the job is FINISHED
+	keep      bool                         // keep the newest checkpoint when the job ends, whatever its state and Retention
 	source    SourceState
 	sweep     sweepState
 	sweepAt   time.Time // when the next search for orphans is due, in sweepWaiting
@@ -63,9 +63,9 @@ type Coordinator struct {
 	pausedUntil map[stream.BarrierKind]time.Time // by kind: the earliest start of a new request
 
 	// The following fields close the phases of sources; see closing.go.
-	phased  bool        // a member may be waiting for the end of a phase
+	phased  bool        // some member may be waiting for the end of a source's phase
 	closed  *checkpoint // the checkpoint that has closed a phase, until all subtasks have committed it
-	toPause []int       // NotifyCompleted.Paused of the newest checkpoint
+	toPause []int       // the sources that the notification of the newest checkpoint tells to pause
 	closeAt time.Time   // earliest time of the next checkpoint that only closes a phase
 
 	triggerAt time.Time // earliest time of the next periodic or terminal checkpoint
@@ -77,8 +77,8 @@ type Coordinator struct {
 	restore   restoreState
 	cleanup   cleanupState
 
-	damage     []Damage // from RestoreRequested, until RestoreFrom is emitted
-	unverified bool     // the newest completed checkpoint has an ack with Acked.Unverified
+	damage     []Damage // the damage that RestoreRequested has reported, until RestoreFrom is emitted
+	unverified bool     // the newest checkpoint lists restored files that nobody has verified yet
 
 	verification  verification
 	folderMissing bool // see FolderMissing

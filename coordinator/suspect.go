@@ -29,7 +29,7 @@ func (c *Coordinator) suspectNamed(now time.Time, s *metapb.Suspects, effects []
 	named := storedFiles(d)
 	maps.DeleteFunc(named, func(at string, f *StoredFile) bool {
 		name := path.Base(at)
-		if at == d.metadataObject() { // every job has a file with this name
+		if at == d.metadataObject() { // every job has a _metadata of this name, so add the job's id
 			name = path.Join(string(c.identity.JobID), at)
 		}
 		return !slices.Contains(s.Files, name) && !slices.ContainsFunc(f.Parts, ofNamedRun)
@@ -47,7 +47,8 @@ func (c *Coordinator) suspectNamed(now time.Time, s *metapb.Suspects, effects []
 	return c.withdrawStops(now, RestartRefusal, effects)
 }
 
-// suspectAll begins a pass in which all files of the newest checkpoint, which must exist, are suspect.
+// suspectAll begins a pass in which all files of the newest checkpoint, which must exist, are
+// suspect.
 func (c *Coordinator) suspectAll(now time.Time) {
 	c.verification.begin(now)
 	c.suspect(storedFiles(c.newestUsable()))

@@ -117,7 +117,7 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 		id: c.next, kind: kind, state: Pending, triggeredAt: now, requests: slices.Clone(requests),
 		missing: len(c.members),
 	}
-	if closes, released := c.closing(); closes && kind != stream.StopBarrier { // no record follows a stop
+	if closes, released := c.closing(); closes && kind != stream.StopBarrier { // no phase follows a stop
 		p.closes, p.released = true, released
 		c.closeAt = now.Add(closingPause)
 	}

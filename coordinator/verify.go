@@ -39,8 +39,8 @@ type verification struct {
 	newest      uint64                 // the id of the newest checkpoint
 	files       map[string]*StoredFile // the files of that checkpoint, by path
 	read        map[string]bool        // the files that were found intact
-	rounds      int                    // how often queue has been filled
-	target      uint64                 // the checkpoint from which it was filled last
+	rounds      int                    // number of rounds so far; each round fills queue from the newest checkpoint
+	target      uint64                 // the checkpoint from which the current round has taken its files
 	ofTarget    map[string]*StoredFile // the files of target
 	queue       []string               // the files that this round has yet to read, sorted by path
 	again       []string               // suspect, damaged and unreadable files; they go before queue
@@ -180,7 +180,7 @@ func (v *verification) end(now time.Time) {
 	s.ProvedAtMs, s.SinceMs, s.BeganAtMs = now.UnixMilli(), s.BeganAtMs, 0
 	s.CheckpointId, s.Files, s.Bytes = v.target, s.FilesRead, s.BytesRead
 	for path := range v.ofTarget { // the order does not matter
-		if !v.read[path] { // a newer checkpoint has dropped it
+		if !v.read[path] { // the file was dropped unread, so that checkpoint is not fully verified
 			s.CheckpointId = 0
 		}
 	}
@@ -200,7 +200,7 @@ func (v *verification) takeNext() bool {
 		switch {
 		case len(v.again) > 0:
 			v.reading, v.again = v.again[0], v.again[1:]
-		case len(v.queue) > 0 && v.read[v.queue[0]]: // it has been read as a suspect
+		case len(v.queue) > 0 && v.read[v.queue[0]]: // the file was already read, as a suspect
 			v.queue = v.queue[1:]
 		case len(v.queue) > 0:
 			v.reading, v.queue = v.queue[0], v.queue[1:]

@@ -6,7 +6,8 @@
 // # Goroutines
 //
 //   - Run campaigns, and starts and stops the Dispatcher. It ends a term without waiting for
-//     goroutines that hang in a mount. stall.go and stepdown.go decide when a leader gives way.
+//     goroutines that are blocked on an unresponsive network file system. stall.go and stepdown.go
+//     decide when a leader gives way.
 //   - The Dispatcher's loop (internal/base/loop) owns the jobs, the registered TaskManagers and the slot
 //     pool. Other goroutines access them by posting closures to the loop.
 //   - Each upgrade in progress and each pass of the collector has a goroutine, which sends requests
@@ -28,9 +29,12 @@
 //
 // # Takeover
 //
-// A new leader loads the HA metadata (dispatcher.go). TaskManagers register and report their
-// running subtasks, and each JobMaster compares these reports with the persisted deployment of its
-// job. takeover.go in this package summarizes the outcome for the log and the REST API.
+// A new leader loads the HA metadata and starts a JobMaster for each unfinished job
+// (dispatcher.go). The JobMaster reads the job's checkpoints, and jobcore/lifecycle.go passes them
+// to the job's state machines. TaskManagers register and report their running subtasks, and each
+// JobMaster compares these reports with the persisted deployment of its job. The comment of package
+// execgraph describes these steps. takeoverreport.go only summarizes their outcome for the log and
+// the REST API.
 //
 // Package execgraph decides which subtasks keep running and which restart: execgraph/takeover.go
 // after the loss of the leader, and execgraph/lost.go after the loss of a worker or TaskManager.

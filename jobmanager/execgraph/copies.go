@@ -16,8 +16,8 @@ import (
 // ever waits for a copy, or fails because of one (I63).
 
 const (
-	// copyStartRetry is the delay after a worker for copies has failed to start. It is long because the
-	// cause is likely to last, and nothing waits for that worker.
+	// copyStartRetry is the delay after a worker for copies has failed to start. It is long because
+	// the cause is likely to last, and nothing waits for that worker.
 	copyStartRetry = 30 * time.Second
 	// copyReportShare is the divisor of Config.CopiesPause that gives the time for which a takeover
 	// waits for reports of copies. The result is 2 s by default, which is twice the longest interval
@@ -53,12 +53,13 @@ type standbyCopies struct {
 // caller must not change the slots.
 func (g *Graph) Copies() (p Plan) { return Plan{Graph: g.copies.graph, Slots: g.copies.active} }
 
-// CopiesIdle reports whether no copy should download anything, because the job is catching up after a failure.
+// CopiesIdle reports whether no copy should download anything, because the job is catching up after
+// a failure.
 func (g *Graph) CopiesIdle(now time.Time) bool { return now.Before(g.copies.idleUntil) }
 
-// CopyPlace returns the TaskManager to which the subtasks of a slot would move if their host were
-// lost, or "" if there is none. That TaskManager may not have downloaded their state yet. hasSlot
-// is false if it has no free slot for them.
+// CopyPlace returns the TaskManager that was chosen for the standby copy of the given slot, or ""
+// if there is none. The copy may still be incomplete. hasSlot is false if that TaskManager is full,
+// so that the subtasks could not restart there at present.
 func (g *Graph) CopyPlace(slot int) (taskManager string, hasSlot bool) {
 	c := &g.copies
 	if slot >= len(c.placed) {

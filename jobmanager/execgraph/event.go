@@ -51,7 +51,7 @@ type Confirmed struct {
 // requested slot, or "" if the slot is not granted yet. Slots that the job already has keep their
 // index. A response to a superseded request is ignored.
 type SlotsGranted struct {
-	Number       uint64 // RequestSlots.Number
+	Number       uint64 // the Number of the RequestSlots that this responds to
 	TaskManagers []string
 	// Free is the total number of slots that the job could have, including those granted.
 	Free int
@@ -60,7 +60,7 @@ type SlotsGranted struct {
 	Leave []string
 	Room  int
 	// LeaveBy has, for each TaskManager in Leave, the time until which the job may stay there to
-	// preload its state elsewhere. The job leaves a TaskManager without an entry immediately.
+	// preload its state elsewhere. If a TaskManager has no entry, the job leaves it without a preload.
 	LeaveBy map[string]time.Time
 	// Copies has, by slot, the TaskManager for the slot's standby copy, or "". NoSlot is true where
 	// that TaskManager has no free slot, so the subtasks could not run there at present.
@@ -153,8 +153,8 @@ type FailRegions struct {
 	Excused bool // see Failure.Excused
 }
 
-// CheckpointCompleted reports that the job has completed a checkpoint, and that the next one is due at
-// NextDue. Until then, the restart strategy counts the time that the job runs as progress.
+// CheckpointCompleted reports that the job has completed a checkpoint, and that the next one is due
+// at NextDue. Until then, the restart strategy counts the time that the job runs as progress.
 type CheckpointCompleted struct{ NextDue time.Time }
 
 // RestartNow restarts a region because the cause of its failures was removed. No region waits for

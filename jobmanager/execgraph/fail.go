@@ -213,7 +213,8 @@ func (s *step) joinsIncident(r *region) bool {
 }
 
 // endsAt reports whether link is a failed data connection that shares a TaskManager with the
-// failure other. other must be a failed connection too, or the loss of a process, which lost says.
+// failure other. The failure other counts only if it is a failed connection too, or if lost is
+// true, which means that a process was lost.
 func endsAt(link, other Failure, lost bool) bool {
 	if link.Peer == "" || other.Peer == "" && !lost {
 		return false

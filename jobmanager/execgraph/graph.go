@@ -126,7 +126,7 @@ type Worker struct {
 	TaskManager string
 	ID          uint64
 	Ready       bool      // the worker has built the program and reported its addresses
-	Since       time.Time // until it is ready: when it was started
+	Since       time.Time // when the worker was started; valid only until it is ready
 	Data, Unix  string
 	Host        string
 	Machine     string // identifies the host; workers on one host connect over unix sockets
@@ -240,11 +240,11 @@ const (
 // times.
 type incident struct {
 	number int
-	step   uint64 // step in which the first region failed
+	step   uint64 // the value of Graph.steps when the first region failed
 	at     time.Time
 	lost   bool          // a process was lost
 	delay  time.Duration // back-off before the restart
-	cause  Failure       // of the first region
+	cause  Failure       // the failure of the first region
 }
 
 // Failure describes a failure for the job history and the log.
@@ -257,7 +257,7 @@ type Failure struct {
 	// TaskManager were lost.
 	TaskManager string
 	Host        string // host of the TaskManager
-	Cause       string // one line
+	Cause       string // a description in one line
 	Detail      string // stack trace, or one line for each of several causes
 	Note        string // what the diagnosis knows about the record that caused the failure
 	Peer        string // if a data connection has failed: the TaskManager at its other end
@@ -393,11 +393,11 @@ type Start struct {
 	Incarnation job.Incarnation // highest persisted incarnation
 	Attempt     uint32          // highest persisted attempt number
 	Restarts    int
-	Standby     bool // the job is a standby that has not been promoted
+	Standby     bool // the job is the standby job of an upgrade, and has not been promoted
 	// Deployed is the graph of the last deployment, or nil if the job was never deployed. If it is
 	// set, the job is Reconciling until the TaskManagers have reported their executions.
 	Deployed       *job.Graph
-	Regions        []Region  // the last deployment of each region of Deployed, without Subtasks
+	Regions        []Region  // the last deployment of each region; Region.Subtasks is not set
 	Slots          []string  // TaskManager of each slot of Deployed; "" or absent if unknown
 	ReportDeadline time.Time // when executions that no TaskManager has reported count as lost
 }
@@ -518,7 +518,8 @@ func (g *Graph) RunsOn(taskManager string) bool {
 	return false
 }
 
-// DeployingSince returns the time of the oldest deployment whose subtasks do not all run yet, or zero.
+// DeployingSince returns the time of the oldest deployment whose subtasks do not all run yet, or
+// zero.
 func (g *Graph) DeployingSince() (since time.Time) {
 	for _, r := range g.regions {
 		if r.phase == regionDeploying && (since.IsZero() || r.deployedAt.Before(since)) {

@@ -118,7 +118,7 @@ func (s *step) supervisePreload() {
 		c.spareLosses++
 		c.phase, c.since = rescalePreparing, s.now
 		s.prepareRescale()
-	case c.own && missing > 0 && missing <= s.room: // another TaskManager is drained
+	case c.own && missing > 0 && missing <= s.room: // a further TaskManager is being drained
 		c.spare = append(c.spare, make([]Slot, missing)...)
 		c.phase, c.since = rescalePreparing, s.now
 		s.requestSlots()

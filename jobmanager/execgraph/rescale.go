@@ -47,7 +47,8 @@ type rescaling struct {
 	fewer  bool       // accept fewer slots than the target needs
 	since  time.Time  // when the preparation began, or the graph was replaced
 	spare  []Slot     // slots requested in addition to the current ones
-	// retryAt is the earliest time for the next start of a worker in a spare slot, after one has failed.
+	// retryAt is the earliest time for the next start of a worker in a spare slot, after one has
+	// failed.
 	retryAt time.Time
 	// keepsOldSlots is true while the job still holds the slots and workers of its previous
 	// parallelism.
@@ -151,7 +152,7 @@ func (s *step) advanceRescale() {
 func (s *step) prepareRescale() {
 	c := &s.change
 	if c.handOver && (!s.allRunning() || !c.retryAt.IsZero() || !s.now.Before(c.deadline)) {
-		s.abandonChange() // the successor gets its slots and workers by itself
+		s.abandonChange() // the successor then gets its slots and workers when it starts
 		return
 	}
 	s.replaceSpares()
@@ -242,7 +243,7 @@ func (s *step) stopForRescale() { s.stopPlanned(s.change.reason(s.graph)) }
 func (s *step) stopPlanned(reason string) {
 	if s.round == roundPersisting {
 		for _, r := range s.roundRegions {
-			r.planned = true // the round has counted the restart
+			r.planned = true // the abandoned round has counted this restart, so don't count it again
 		}
 	}
 	s.round, s.roundRegions = roundNone, nil
@@ -302,8 +303,8 @@ func (g *Graph) allDown() bool {
 	return true
 }
 
-// releaseWorkers stops the workers on TaskManagers where the job has no slots, unless they keep standby
-// copies.
+// releaseWorkers stops the workers on TaskManagers where the job has no slots, unless they keep
+// standby copies.
 func (s *step) releaseWorkers() {
 	for _, tm := range slices.Sorted(maps.Keys(s.workers)) {
 		switch {

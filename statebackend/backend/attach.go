@@ -87,8 +87,8 @@ func movedTo(r run.Run, files []*coldFile) run.Run {
 	return r
 }
 
-// parallelFiles is the number of files that a list opens at the same time: each costs a round trip to a
-// remote store.
+// parallelFiles is the number of files that a list opens at the same time: each costs a round trip
+// to a remote store.
 const parallelFiles = 16
 
 // eachFile calls f for all files, several at a time, until a call fails.
@@ -143,7 +143,8 @@ func (l *List) isRemote(base string) bool {
 	return syscall.Stat(folder, &theirs) == nil && syscall.Stat(l.o.Dir, &ours) == nil && theirs.Dev != ours.Dev
 }
 
-// copyRuns links or copies the files of runs to the list's folder, and returns the runs with their local names.
+// copyRuns links or copies the files of runs to the list's folder, and returns the runs with their
+// local names.
 func (l *List) copyRuns(ctx context.Context, runs []*entry, name func(i int) string) ([]run.Run, error) {
 	var all []restoredFile
 	copies := make([]run.Run, len(runs))
@@ -159,7 +160,8 @@ func (l *List) copyRuns(ctx context.Context, runs []*entry, name func(i int) str
 	})
 }
 
-// copyRestored copies the restored runs that are in a remote store, so that neither loading nor merges read them there.
+// copyRestored copies the restored runs that are in a remote store, so that neither loading nor
+// merges read them there.
 func (l *List) copyRestored(ctx context.Context) error {
 	runs := slices.DeleteFunc(l.copyEntries(), func(e *entry) bool { return e.run.Inline != nil || !l.isRemote(e.base) })
 	copies, err := l.copyRuns(ctx, runs, func(i int) string { return fmt.Sprint("copy-", i) })
@@ -209,7 +211,7 @@ func (l *List) rewrite(ctx context.Context, e *entry, id string) (run.Run, error
 			return run.Run{}, err
 		}
 		from = &entry{run: copies[0], local: true}
-		defer func() { _ = l.removeFiles(from) }() // the rest is removed with the folder
+		defer func() { _ = l.removeFiles(from) }() // files that remain are removed with the list's folder
 	}
 	w, err := run.NewWriter(run.Options{ID: id, Dir: l.o.Dir, BlockSize: coldBlock, Filter: true, Unsynced: true, Timers: l.timerStates()})
 	if err != nil {

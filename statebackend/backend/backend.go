@@ -15,7 +15,8 @@ type Options struct {
 	Table table.Options
 	// Runs configures the run list. Runs.Range and Runs.Cold are set by New.
 	Runs ListOptions
-	// Cold allows entries to leave memory for the cold tier. Otherwise all state must fit into Table.Budget.
+	// Cold allows entries to leave memory for the cold tier. Otherwise all state must fit into
+	// Table.Budget.
 	Cold bool
 	// LoadLimit is the total size of the restored runs, in bytes, up to which Restore loads them into
 	// memory although there is a cold tier. The default is 8 MiB.
@@ -160,7 +161,7 @@ func (b *Backend) Advance(budget int) (busy bool) {
 		b.cold.prefetched.clear()
 	}
 	if err == nil && copied && b.Spilled() {
-		loading, err = b.store.LoadTimers(loadSlice) // even if memory is over its budget
+		loading, err = b.store.LoadTimers(loadSlice) // timers are loaded even if memory is over its budget
 	}
 	switch {
 	case err != nil || !copied:
@@ -187,7 +188,8 @@ func (b *Backend) Failed(s statebackend.Snapshot) {
 	b.Advance(0)
 }
 
-// Spilled reports whether the cold tier is open.
+// Spilled reports whether some entries may be only on disk. That is so from the first eviction on,
+// and after a restore that has not loaded all entries.
 func (b *Backend) Spilled() bool { return b.cold != nil && b.cold.IsOpen() }
 
 // StopUploads returns once the backend can create no more objects in the store. The subtask must
@@ -196,8 +198,8 @@ func (b *Backend) Spilled() bool { return b.cold != nil && b.cold.IsOpen() }
 // of local files. No Finish may be running, and only Close may follow.
 func (b *Backend) StopUploads() { b.list.stopUploads() }
 
-// Close closes the run list. Its files stay in their folder, which the caller removes later: removing
-// gigabytes takes longer than a failover may. No Finish may be running.
+// Close closes the run list. Its files stay in their folder, which the caller removes later:
+// removing gigabytes takes longer than a failover may. No Finish may be running.
 func (b *Backend) Close() error {
 	b.store.Close()
 	return b.list.Close()

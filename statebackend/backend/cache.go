@@ -23,13 +23,13 @@ import (
 // most a download.
 type Cache struct {
 	dir       string        // "" if the cache keeps no files
-	downloads chan struct{} // a token for each file that a list is copying in the background
+	downloads chan struct{} // a semaphore for the files that lists copy in the background
 	pieces    chan []byte   // a buffer for each download request in flight; nil ones are allocated on use
-	preloads  chan struct{} // a token for each large file that a preloader is downloading
+	preloads  chan struct{} // a semaphore for the large files that preloaders download
 	fewPieces chan []byte   // like pieces, for preloaders in a worker that also runs subtasks
-	verifying chan struct{} // a token for the one list that is verifying files in the background
+	verifying chan struct{} // a semaphore that lets one list at a time verify files
 
-	prefetches chan struct{} // a token for each request of a cold tier in flight; see prefetch.go
+	prefetches chan struct{} // a semaphore for the prefetch requests of cold tiers; see prefetch.go
 	background background    // limits the downloads of standby copies
 
 	mu                sync.Mutex
@@ -77,8 +77,8 @@ const (
 )
 
 // NewCache returns a cache that keeps files in dir, which belongs to it alone. It also finds the
-// files in the other folders beside dir: those of other workers, which may have ended. With an empty
-// dir it keeps nothing.
+// files in the other folders beside dir: those of other workers, which may have ended. With an
+// empty dir it keeps nothing.
 func NewCache(dir string) *Cache {
 	return &Cache{
 		dir: dir, own: map[string][]*keptCopy{},
@@ -120,7 +120,8 @@ func (c *Cache) copiesOf(digest []byte, groups stream.KeyGroupRange) (all []cach
 	})
 }
 
-// listCopies returns the files in the folders below root, by digest. It leaves out what it can't read.
+// listCopies returns the files in the folders below root, by digest. It leaves out what it can't
+// read.
 func listCopies(root string) map[string][]cachedCopy {
 	found := map[string][]cachedCopy{}
 	folders, _ := os.ReadDir(root)
@@ -148,7 +149,7 @@ func (c *Cache) Reclaimable() (bytes int64) {
 		for _, x := range copies {
 			var info syscall.Stat_t
 			if filepath.Dir(x.path) != filepath.Clean(c.dir) && syscall.Stat(x.path, &info) == nil && info.Nlink == 1 {
-				bytes += min(info.Size, info.Blocks*512) // the copy of a part is sparse
+				bytes += min(info.Size, info.Blocks*512) // a partial copy is a sparse file
 			}
 		}
 	}
@@ -281,7 +282,7 @@ func (c *Cache) drop(k *keptCopy) string {
 func removeDropped(paths ...string) {
 	for _, path := range paths {
 		if path != "" {
-			_ = os.Remove(path) // the TaskManager removes the folder in the end
+			_ = os.Remove(path) // after an error, the TaskManager eventually removes the whole folder
 		}
 	}
 }

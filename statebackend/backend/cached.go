@@ -70,7 +70,7 @@ func (f *fetch) verifyCached(ctx context.Context, pace func(objstore.Reader) obj
 	}
 	f.cached.Store(false)
 	f.arrived = true
-	_ = f.copy.close() // it was only read
+	_ = f.copy.close() // closing a read-only file can't lose data
 	return true
 }
 
@@ -86,7 +86,7 @@ func (f *fetch) discard(cause error) {
 		return
 	}
 	f.cached.Store(false)
-	_ = f.copy.close() // it was only read
+	_ = f.copy.close() // closing a read-only file can't lose data
 	f.l.discardCopy(f.file(), f.path, cause)
 	if f.discarded != nil {
 		f.discarded()

@@ -33,7 +33,8 @@ type Cold struct {
 	version uint64   // the value of List.version for entries
 	entries []*entry // the runs that the tier reads
 
-	// buckets divide the subtask's key groups evenly. Each has the files with keys in it, oldest run first.
+	// buckets divide the subtask's key groups evenly. Each has the files with keys in it, oldest run
+	// first.
 	buckets [256][]*coldFile
 	shift   int // a bucket is 1<<shift key groups
 
@@ -46,7 +47,7 @@ type Cold struct {
 	scan, walk rangeReader
 	blocks     run.BlockCache // caches the blocks that Scan reads
 
-	downloads  downloadOrder // any goroutine may use it
+	downloads  downloadOrder // orders the list's downloads; any goroutine may use it
 	prefetched prefetched
 	end        []byte // a reused buffer of PrefetchRange
 }
@@ -80,8 +81,8 @@ func (c *Cold) Open(ctx context.Context) error {
 // outdated reports whether the list has changed since follow.
 func (c *Cold) outdated() bool { return c.open && c.version != c.l.version.Load() }
 
-// follow makes the tier read the list as it is now, and removes the files of runs that have left it. The caller
-// holds List.mu.
+// follow makes the tier read the list as it is now, and removes the files of runs that have left
+// it. The caller holds List.mu.
 func (c *Cold) follow() {
 	l := c.l
 	var left []*coldFile
@@ -189,7 +190,8 @@ func (c *Cold) mapAgain() {
 	c.unmapped.Store(false)
 }
 
-// MappedBytes returns the size of the indexes and filters that all cold tiers of the process have mapped.
+// MappedBytes returns the size of the indexes and filters that all cold tiers of the process have
+// mapped.
 func MappedBytes() int64 { return run.MappedBytes() }
 
 // keyReader has the buffers of a goroutine that reads single keys.
@@ -215,7 +217,7 @@ func (c *Cold) GetChunked(dst, key []byte) (first []byte, rest table.Chunks, ok 
 	if first, ok, err = c.get(&c.readers[0], dst, key); !ok || len(first) > len(dst) {
 		return first, nil, ok, err
 	}
-	v := &chunkReader{} // it has cursors of its own, because the caller uses the tier between two chunks
+	v := &chunkReader{} // it needs its own cursors, because the caller may read other keys between chunks
 	v.r.from, v.r.to = bytes.Clone(key), append(bytes.Clone(key), 0)
 	v.r.merged.Chunked = func([]byte, int64) bool { return true }
 	if err = c.seek(&v.r); err != nil {

@@ -33,7 +33,7 @@ type coldFile struct {
 	fetch *fetch   // brings the file to path; nil if the file was local from the start
 
 	timers      atomic.Pointer[run.TimerIndex] // the timer index that a preloader has read, or nil
-	timersKnown bool                           // Cold.NextTimerIndex has returned its index
+	timersKnown bool                           // Cold.NextTimerIndex has already returned this file's timer index
 
 	prefetched atomic.Pointer[prefetched] // the tier's prefetched blocks; nil until one is requested
 	extents    []*extent                  // the file's prefetched ranges, by offset; guarded by prefetched.mu
@@ -52,7 +52,7 @@ func (l *List) coldFiles(r run.Run, path func(n int) string) (files []*coldFile)
 		return []*coldFile{{groups: visible, from: from, to: to, run: r}}
 	}
 	for n, f := range r.Files {
-		end := append(bytes.Clone(f.Largest), 0) // Largest may be a key of the file
+		end := append(bytes.Clone(f.Largest), 0) // the end is exclusive, and Largest may be a key of the file
 		c := &coldFile{from: run.MaxKey(from, f.Smallest), to: run.MinKey(to, end), run: r, n: n, path: path(n)}
 		if bytes.Compare(c.from, c.to) < 0 {
 			c.groups, _ = visible.Intersect(stream.KeyGroupRange{First: statebackend.GroupOf(f.Smallest), Last: statebackend.GroupOf(f.Largest)})
@@ -139,7 +139,8 @@ func (f *coldFile) Close() error {
 	return err
 }
 
-// remove closes the file and removes it. A file that cannot be removed is removed with the list's folder.
+// remove closes the file and removes it. A file that cannot be removed is removed with the list's
+// folder.
 func (f *coldFile) remove() {
 	if _ = f.Close(); f.path != "" {
 		_ = os.Remove(f.path)

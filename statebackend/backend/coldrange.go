@@ -8,9 +8,10 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// rangeReader reads ranges of the cold tier, one bucket at a time, by merging a cursor for each file.
+// rangeReader reads ranges of the cold tier, one bucket at a time, by merging a cursor for each
+// file.
 type rangeReader struct {
-	cache   *run.BlockCache // nil for walks, which read each block once
+	cache   *run.BlockCache // nil for Walk, which reads each block only once
 	cursors []*run.Cursor
 	sources []run.Source
 	merged  run.Merged
@@ -59,7 +60,8 @@ func (c *Cold) Walk(from, to []byte, f func(key, value []byte) bool) error {
 	return c.each(r, f)
 }
 
-// seek makes r.merged read from r.from to the end of the range or of its bucket, whichever is first.
+// seek makes r.merged read from r.from to the end of the range or of its bucket, whichever is
+// first.
 func (c *Cold) seek(r *rangeReader) error {
 	r.next, r.sources, r.limit = r.next[:0], r.sources[:0], r.to
 	files, groups := c.filesAt(r.from), c.l.o.Range

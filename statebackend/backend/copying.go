@@ -102,8 +102,8 @@ func (c *copying) downloaded() {
 	}
 }
 
-// verify verifies copies from the cache. It begins with the newest run, because only the runs after the
-// last pinned one can be merged.
+// verify verifies copies from the cache. It begins with the newest run, because only the runs after
+// the last pinned one can be merged.
 func (c *copying) verify(files []restoredFile) {
 	for _, f := range files {
 		if c.over.Err() == nil && c.verifyFile(f.fetch) {

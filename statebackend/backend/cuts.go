@@ -79,7 +79,7 @@ func (c *Cuts) Resolve() {
 		cold.follow()
 	}
 	c.list.mu.Unlock()
-	cold.mapAgain() // a run was written or removed, so the disk may have room
+	cold.mapAgain() // the set of files has changed, so the disk may now have room for indexes
 	for _, s := range c.flying[:n] {
 		if s.Phase() == Durable {
 			c.store.Durable(s.Cut)

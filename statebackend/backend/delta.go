@@ -25,8 +25,8 @@ import (
 // includes the oldest run drops expired entries without a tombstone, so the difference would not
 // show their deletion.
 
-// runID identifies a run wherever its files are stored. The ids of a savepoint's runs are not unique
-// among savepoints, so it includes a digest.
+// runID identifies a run wherever its files are stored. The ids of a savepoint's runs are not
+// unique among savepoints, so it includes a digest.
 type runID struct {
 	id, digest string
 	bytes      int64

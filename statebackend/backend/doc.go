@@ -20,7 +20,8 @@
 //     pointers, so records continue immediately. The frozen entries are copied in small slices
 //     (Backend.Advance), and a record that changes such an entry copies its frozen value first.
 //  2. Another goroutine writes the cut as a run on the local disk, and appends it to the run list
-//     (Snapshot.Finish). The snapshot is now called durable, and the cut's entries are clean.
+//     (Snapshot.Finish). The cut's entries are now clean. This package calls the snapshot durable
+//     from here on, although it survives the loss of the host only after step 3.
 //  3. The same goroutine uploads each run that the checkpoint storage lacks, and returns the list.
 //     The subtask sends that list in its ack.
 //
@@ -49,9 +50,9 @@
 // (Backend.FreezeLast), and while the cold tier still reads restored files in the checkpoint
 // storage.
 //
-// Each object in the storage costs a request, so the small files of all subtasks in a worker are
-// uploaded as one object for each checkpoint, a pack (packing.go, packer.go). The ack has the
-// position of each file in its pack. On the local disk each file stays separate.
+// Each object in the storage costs a request, so the small files that the subtasks of a worker
+// write for a checkpoint are combined into larger objects, called packs (packing.go, packer.go).
+// The ack has the position of each file in its pack. On the local disk each file stays separate.
 //
 // The coordinator deletes only objects that an ack has listed. If a run is uploaded and then merged
 // again before any ack lists it, the list deletes it (uploads.go).

@@ -16,7 +16,7 @@ const bytesInMemory = 3
 
 // loadsUpFront reports whether Restore loads that many bytes of runs into memory.
 func (b *Backend) loadsUpFront(bytes int64) bool {
-	budget := b.store.Share() // all subtasks load at the same time
+	budget := b.store.Share() // only this subtask's share, because all subtasks load at the same time
 	return b.cold == nil || bytes <= cmp.Or(b.loadLimit, defaultLoadLimit) && (budget == 0 || bytes*bytesInMemory <= budget)
 }
 

@@ -7,20 +7,21 @@ import (
 	"github.com/weirstream/weir/statebackend"
 )
 
-// expiry is the state of the search for expired entries that are only in the cold tier. The table
-// writes a tombstone for each entry that the search finds. Rebases alone would not remove these
-// entries soon enough, because only a merge that includes the oldest run drops them, and such
+// expiry is the state of the search for expired entries that are only in the cold tier. The search
+// goes through all keys in rounds, and each round is divided into short slices of work. The table
+// writes a tombstone for each expired entry that the search finds. Rebases alone would not remove
+// these entries soon enough, because only a merge that includes the oldest run drops them, and such
 // merges are rare.
 type expiry struct {
-	last   int64  // time of the last slice, in ms
+	last   int64  // when the last slice of work ran, in ms
 	next   int64  // time at which the next round begins, in ms
-	from   []byte // full key at which the next slice begins
-	active bool   // a round has begun
+	from   []byte // the encoded key at which the search continues
+	active bool   // a round is in progress
 }
 
 const (
-	// expiryShare is the number of entries checked for each ms that has passed. An entry takes ~250 ns,
-	// so the search takes a thirtieth of the time.
+	// expiryShare is the number of entries checked for each ms that has passed. An entry takes ~250
+	// ns, so the search takes a thirtieth of the time.
 	expiryShare = 128
 	// expiryPause is the minimum time between two slices, in ms. Beginning a slice takes about 20 µs,
 	// so slices should not be tiny.

@@ -14,8 +14,8 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// fetch brings the part of a restored file that a subtask needs to the local disk: from the cache if
-// that has an intact copy (cached.go), and otherwise from the store, in parallel ranges.
+// fetch brings the part of a restored file that a subtask needs to the local disk: from the cache
+// if that has an intact copy (cached.go), and otherwise from the store, in parallel ranges.
 //
 //	cached ──── verified ─────────────────────────────┐
 //	   │ damaged                                      ▼
@@ -28,16 +28,16 @@ type fetch struct {
 	path      string
 	groups    stream.KeyGroupRange // the key groups that a downloaded copy covers
 	store     run.Opener
-	pieces    chan []byte     // the buffers for its requests
+	pieces    chan []byte     // the pool of buffers that limits the parallel requests
 	remaining *remainingBytes // counts the bytes still to download; may be nil
 
 	keep      func(digest []byte, x cachedCopy) // tells the cache about the copy at path
 	wasCached bool                              // the fetch has begun with a copy from the cache
-	discarded func()                            // is called when that copy is discarded; may be nil
+	discarded func()                            // called if the cached copy is discarded; may be nil
 
-	mu      sync.RWMutex    // held for reading during reads of copy and remote
+	mu      sync.RWMutex    // read-locked while the fields copy or remote are read from
 	cached  atomic.Bool     // path is a link to an unverified copy in the cache; it is cleared with mu locked
-	copy    openFile        // that copy
+	copy    openFile        // the cached copy, opened for reading
 	remote  objstore.Reader // the file in the store; while it is open, the file at path has only a verified tail
 	arrived bool
 }
@@ -57,8 +57,8 @@ func (l *List) newFetch(e *entry, c *coldFile, keep func(digest []byte, x cached
 
 func (f *fetch) file() run.File { return f.part.Run.Files[f.part.File] }
 
-// begin makes the file readable: it opens the file in the store and copies its tail. There must be no
-// cached copy.
+// begin makes the file readable: it opens the file in the store and copies its tail. There must be
+// no cached copy.
 func (f *fetch) begin(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -134,14 +134,15 @@ func (f *fetch) finishOnce(ctx context.Context) error {
 	defer f.mu.Unlock()
 	f.remote = nil
 	if err = errors.Join(err, remote.Close()); err != nil {
-		return errors.Join(err, os.Remove(f.path)) // the disk may be full
+		return errors.Join(err, os.Remove(f.path)) // remove the partial file, because the disk may be full
 	}
 	f.arrive()
 	return nil
 }
 
-// unpack copies a file of a pack. It is small, so one request reads all of it, and that request does not
-// wait for the pieces of large files.
+// unpack downloads a file that is stored inside a pack. Such a file is small, so a single request
+// reads it. That request does not count against the worker's limit of parallel requests, where it
+// would wait behind the downloads of large files.
 func (f *fetch) unpack(ctx context.Context) error {
 	var content bytes.Buffer
 	if err := f.part.Run.CopyFile(ctx, f.part.File, f.store, &content); err != nil {
@@ -166,9 +167,9 @@ func (f *fetch) arrive() {
 	f.keep(f.file().Digest, cachedCopy{f.path, f.groups})
 }
 
-// download copies the bytes between two offsets, with parallel requests. It goes backwards from the
-// last piece. A store's reader reads ahead when it sees sequential reads, and would download the
-// pieces twice.
+// download copies the bytes between two offsets, with parallel requests. It requests the pieces in
+// reverse order, because a store's reader reads ahead when it sees sequential reads. In forward
+// order, the reader would fetch each piece a second time.
 func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.File, from, to int64) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -20,8 +20,8 @@ import (
 // folder is the subfolder of the job's checkpoint folder that has the runs.
 const folder = "shared"
 
-// coldBlock is the block size of runs for a cold tier, which reads a block for each key. Smaller blocks
-// showed no gain, and their index takes more memory.
+// coldBlock is the block size of runs for a cold tier, which reads a block for each key. Smaller
+// blocks showed no gain, and their index takes more memory.
 const coldBlock = 4 << 10
 
 // seekable is the suffix of the ID of a plain run that a cold tier can read without rewriting it.
@@ -92,7 +92,7 @@ func (l *List) merge(ctx context.Context, old []*entry, oldest bool, inline int6
 		m.Chunked = func([]byte, int64) bool { return l.o.Cold }
 		begins, skip := true, false
 		return errors.Join(run.Each(ctx, m, func(e run.Entry) error {
-			if begins { // the first chunk decides for the whole value
+			if begins { // a long value comes in chunks, and only the first has its time
 				skip = expired != nil && e.Kind == run.KindSet && expired(e)
 			}
 			if begins = e.Rest == 0; skip {

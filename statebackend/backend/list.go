@@ -40,9 +40,10 @@ type ListOptions struct {
 	// InlineLimit is the size in bytes up to which a run is sent inside the ack, instead of being
 	// uploaded as a file. 0 means that no run is.
 	InlineLimit int64
-	// MemoryLimit is set if checkpoints are kept in the JobManager's memory. The whole list is then
-	// merged into one run inside the ack, and nothing is written to Store. A state with more bytes
-	// than this limit fails the snapshot with ErrTooLarge.
+	// MemoryLimit is the maximum size in bytes of each declared state, for a job that keeps its
+	// checkpoints in the JobManager's memory. It is 0 for all other jobs. With a limit, the whole list
+	// is merged into one run inside the ack, and nothing is written to Store. A larger state fails the
+	// snapshot with ErrTooLarge.
 	MemoryLimit int64
 	// Packer combines the small files of the worker's subtasks. If it is nil, each file is uploaded as
 	// an object of its own.
@@ -110,7 +111,7 @@ type List struct {
 	mu     struct {
 		sync.Mutex
 		entries []*entry // oldest first
-		counter int      // number of names given so far
+		counter int      // number of run names that have been assigned
 		// cut marks the end of the newest snapshot in the list. It is the run of the newest cut, or the
 		// run into which that was merged. If the cut was empty, it is the newest run before the cut, or
 		// nil.
@@ -129,10 +130,10 @@ type List struct {
 
 // entry is a run of the list.
 type entry struct {
-	run   run.Run // immutable; FirstAck is not used
+	run   run.Run // immutable; its FirstAck is ignored in favour of firstAck below
 	base  string  // the location of another job's store that has the run; "" for ListOptions.Store
 	local bool    // the files are in ListOptions.Dir
-	own   bool    // written by this list
+	own   bool    // this attempt has written the run; false for a restored run
 	// copy is the verified local copy of a restored run whose store is remote. It is nil until that
 	// copy is in ListOptions.Dir.
 	copy atomic.Pointer[entry]
@@ -254,8 +255,8 @@ func (l *List) name() string {
 	return fmt.Sprintf("%s-%s-%s-%d-%d", l.job, l.o.Attempt, l.o.Operator, l.o.Subtask, l.mu.counter)
 }
 
-// add writes the cut of an eviction to the local disk and appends its run to the list. The next snapshot uploads
-// the run.
+// add writes the cut of an eviction to the local disk and appends its run to the list. The next
+// snapshot uploads the run.
 func (l *List) add(ctx context.Context, c *table.Cut) error {
 	if c.Len() == 0 {
 		return nil
@@ -367,8 +368,8 @@ func (l *List) replaceLocked(old []*entry, fresh *entry) {
 	l.version.Add(1)
 }
 
-// removeLocal removes the local files of runs that have left the list, unless the cold tier reads them. Files
-// that cannot be removed now are removed with the folder.
+// removeLocal removes the local files of runs that have left the list, unless the cold tier reads
+// them. Files that cannot be removed now are removed with the folder.
 func (l *List) removeLocal(old []*entry) error {
 	l.mu.Lock()
 	old = slices.DeleteFunc(slices.Clone(old), func(e *entry) bool { return e.cold != nil })
@@ -393,8 +394,8 @@ func (l *List) removeFiles(e *entry) error {
 	return errors.Join(errs...)
 }
 
-// Close ends the background goroutines and closes the stores of other jobs. ListOptions.Dir stays, and
-// the caller removes it.
+// Close ends the background goroutines and closes the stores of other jobs. ListOptions.Dir stays,
+// and the caller removes it.
 func (l *List) Close() error {
 	l.end()
 	l.background.Wait()

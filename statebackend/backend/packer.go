@@ -46,8 +46,8 @@ type handover struct {
 	size  int64
 
 	done chan struct{} // closed when the pack has been stored, or has failed
-	// places and err are valid once done is closed. If both are empty, the pack would have had only
-	// one file, and the subtask uploads that file as an object instead.
+	// places and err are valid once done is closed. No pack is written for a single file. Both fields
+	// are then empty, and the subtask uploads the file as an object of its own.
 	places []place
 	err    error
 
@@ -58,8 +58,10 @@ type handover struct {
 
 // place is the position of a file in the store.
 type place struct {
-	object       string // the name of the object, or "" if the file is not stored
-	offset, pack int64  // the file's offset in its pack, and the pack's size; pack is 0 without a pack
+	object string // the name of the object, or "" if the file is not stored
+	// offset is the file's position in the object, and pack is the object's size. Both are 0 if the
+	// object has only this file.
+	offset, pack int64
 }
 
 // fullPack is a pack that is being written.

@@ -40,9 +40,9 @@ type packing struct {
 
 type openPack struct {
 	absent int         // subtasks that have joined, and neither handed over files nor left
-	parts  []*handover // in the order in which they came
+	parts  []*handover // in the order of their arrival
 	size   int64
-	due    time.Time // latest time to close the pack; only if it has parts
+	due    time.Time // when the pack is closed at the latest; valid only if it has parts
 }
 
 // lostAfter is the number of checkpoints after which an empty pack is forgotten. A subtask that has
@@ -109,10 +109,11 @@ func (p *packing) expire(now time.Time) (closed [][]*handover) {
 	return closed
 }
 
-// closeIf closes the pack of checkpoint id, if yes is true.
-func (p *packing) closeIf(id stream.CheckpointID, yes bool) (closed []*handover) {
+// closeIf closes the open pack of checkpoint id and returns its parts, which the caller must write.
+// It does nothing if the condition is false.
+func (p *packing) closeIf(id stream.CheckpointID, condition bool) (closed []*handover) {
 	o := p.open[id]
-	if !yes {
+	if !condition {
 		return nil
 	}
 	closed = o.parts

@@ -44,19 +44,20 @@ const (
 // extent is a range of adjacent blocks of a file that one request reads.
 type extent struct {
 	file     *coldFile
-	from, to int64         // offsets
-	used     *list.Element // in prefetched.used
+	from, to int64         // the byte range in the file
+	used     *list.Element // the extent's element in prefetched.used; nil once it is dropped
 
 	expedite func()        // starts the request without a token, when a read waits or the extent is dropped
 	done     chan struct{} // closed when data is set
 	data     []byte        // nil if the request has failed or was not made
 }
 
-// prefetched has the extents of a cold tier. Those of a file are in coldFile.extents. Its zero value is empty.
+// prefetched has the extents of a cold tier. Those of a file are in coldFile.extents. Its zero
+// value is empty.
 type prefetched struct {
-	mu    sync.Mutex // the goroutines of GetMany read files, too
+	mu    sync.Mutex // needed because the goroutines of GetMany also read extents
 	used  list.List  // of *extent, the least recently used first
-	bytes int64      // only the mailbox goroutine uses it
+	bytes int64      // total size of the extents; only the mailbox goroutine uses it
 
 	reads atomic.Uint64 // counts the reads of blocks that may be in the store
 }
@@ -81,7 +82,7 @@ func (c *Cold) Prefetch(key []byte) {
 		}
 		x, err := c.index(f)
 		if err != nil {
-			return // the read reports it
+			return // the actual read repeats this and reports the error
 		}
 		if may, _ := r.probe.MayBeIn(x); !may {
 			continue
@@ -129,7 +130,7 @@ func (c *Cold) request(f *coldFile, x *run.Index, lo, hi []byte) (arrived bool) 
 	}
 	from, to, err := x.Extent(lo, hi, maxPrefetchBytes)
 	if err != nil {
-		return true // the read reports it
+		return true // the actual read repeats this and reports the error
 	}
 	p, limit := &c.prefetched, min(max(c.cacheLimit(), minCacheBytes), maxPrefetched)
 	p.mu.Lock()
@@ -153,7 +154,8 @@ func (c *Cold) request(f *coldFile, x *run.Index, lo, hi []byte) (arrived bool) 
 	return arrived
 }
 
-// extentAfter returns the index of the first extent that ends after off. The caller holds prefetched.mu.
+// extentAfter returns the index of the first extent that ends after off. The caller holds
+// prefetched.mu.
 func (f *coldFile) extentAfter(off int64) int {
 	i, _ := slices.BinarySearchFunc(f.extents, off+1, func(e *extent, end int64) int { return cmp.Compare(e.to, end) })
 	return i
@@ -176,7 +178,7 @@ func (c *Cold) begin(f *coldFile, from, to int64) *extent {
 	e.used, p.bytes = p.used.PushBack(e), p.bytes+to-from
 	f.prefetched.Store(p)
 	f.requests.Go(func() {
-		defer l.o.Wake() // timers may be waiting
+		defer l.o.Wake() // the loading of timers may be waiting for these blocks
 		defer close(e.done)
 		select {
 		case l.o.Cache.prefetches <- struct{}{}:
@@ -243,8 +245,9 @@ func (f *coldFile) ReadPrefetched(b []byte, off int64) bool {
 	return true
 }
 
-// disableReadAhead makes r request only the bytes that are read. Otherwise a block that happens to follow the last one
-// would become a request of hundreds of KiB, which shares the bandwidth with the pieces of downloads.
+// disableReadAhead makes r request only the bytes that are read. Otherwise a block that happens to
+// follow the last one would become a request of hundreds of KiB, which shares the bandwidth with
+// the pieces of downloads.
 func disableReadAhead(r objstore.Reader) {
 	if r, ok := r.(interface{ DisableReadAhead() }); ok {
 		r.DisableReadAhead()

@@ -52,7 +52,7 @@ type Preloader struct {
 	turn      chan struct{} // a lock that can be cancelled; it guards the fields below
 
 	list     *List      // an empty list that opens runs; nil once the preloader is closed
-	table    *preloaded // nil: none
+	table    *preloaded // the preloaded entries, or nil
 	tooLarge bool       // the table has exceeded its budget, and there is a cold tier
 	unmapped bool       // an index could not be mapped during this call of Preload
 	taken    bool       // a restore has taken the table
@@ -60,7 +60,7 @@ type Preloader struct {
 	// Changing copies requires both turn and mu. A restore reads copies with only mu, so that it does
 	// not wait for a running download.
 	mu     sync.Mutex
-	copies map[copyID]*runCopy // in Runs.Dir
+	copies map[copyID]*runCopy // the local copies of runs, whose files are in Runs.Dir
 }
 
 // preloaded is a table with exactly the entries of some runs.
@@ -233,7 +233,7 @@ func (s *Preloader) handOver(ctx context.Context, b *Backend, schemas []*metapb.
 	}
 	defer s.unlock()
 	var limit int64
-	if b.cold != nil { // attaching the files is faster than loading more
+	if b.cold != nil { // above this limit, a restore that only attaches the files is faster
 		limit = cmp.Or(b.loadLimit, defaultLoadLimit)
 	}
 	err := s.catchUp(ctx, b.list.copyEntries(), schemas, limit)

@@ -37,7 +37,9 @@ type runCopy struct {
 // fileCopy is the local copy of a file. Of its coldFile only the path and the indexes are used.
 type fileCopy struct {
 	*coldFile
-	e         *entry // the run as the last checkpoint lists it: a file may move from a pack to an object
+	// e is the file's run as the latest checkpoint lists it. It is updated with each checkpoint,
+	// because the file may move from a pack to an object of its own.
+	e         *entry
 	here      bool
 	cached    *keptCopy // the reference to the file in the cache, or nil
 	remaining remainingBytes
@@ -157,7 +159,7 @@ func (s *Preloader) bring(ctx context.Context, f *fileCopy) error {
 		err = todo.onLocal(os.O_WRONLY, (*os.File).Sync)
 	}
 	if err != nil {
-		if ctx.Err() != nil { // the error may be that of a closed reader
+		if ctx.Err() != nil { // the cancellation has closed the reader, which may have caused err
 			return context.Cause(ctx)
 		}
 		return fmt.Errorf("preload %w", runError(f.e, err))
@@ -180,7 +182,7 @@ func (s *Preloader) interruptible(open run.Opener) run.Opener {
 		if cache := s.list.o.Cache; s.o.Background {
 			w.turn = func(request func() (int, error)) (int, error) { return cache.inBackground(ctx, request) }
 		}
-		w.stop = context.AfterFunc(ctx, func() { _ = w.close() }) // Close returns the error
+		w.stop = context.AfterFunc(ctx, func() { _ = w.close() }) // the later call of w.Close returns the error
 		return w, nil
 	}
 }
@@ -189,7 +191,7 @@ type interruptibleReader struct {
 	objstore.Reader
 	close func() error
 	stop  func() bool
-	turn  func(request func() (int, error)) (int, error) // nil: requests do not wait
+	turn  func(request func() (int, error)) (int, error) // delays a request until it may run; nil if requests never wait
 }
 
 // ReadAt implements io.ReaderAt.
@@ -387,7 +389,7 @@ func (l *List) takeRewritten(e *entry, id string) bool {
 	}
 	files := l.filesAs(c.rewritten, id+"-preloaded")
 	for i, f := range files {
-		if os.Link(c.rewritten.cold[i].path, f.path) != nil { // the links so far are removed with the folder
+		if os.Link(c.rewritten.cold[i].path, f.path) != nil { // links that were already made are removed with the folder
 			return false
 		}
 	}

@@ -14,8 +14,9 @@ const (
 	// yieldPause is the interval at which a waiting download checks whether the more urgent ones have
 	// ended.
 	yieldPause = 100 * time.Millisecond
-	// besideSubtasks is the number of requests that standby copies have in flight while subtasks use the
-	// store. It is not 0, because a busy job uploads all the time, and its copies would never catch up.
+	// besideSubtasks is the number of requests that standby copies have in flight while subtasks use
+	// the store. It is not 0, because a busy job uploads all the time, and its copies would never
+	// catch up.
 	besideSubtasks = 2
 )
 
@@ -24,7 +25,7 @@ const (
 type background struct {
 	files    chan struct{} // like Cache.preloads
 	pieces   chan []byte   // like Cache.pieces
-	requests chan struct{} // a token for each request that has begun while subtasks were using the store
+	requests chan struct{} // a semaphore for the requests that begin while subtasks use the store
 	uploads  atomic.Int32  // the number of uploads in progress
 }
 

@@ -40,8 +40,8 @@ func (f *fetch) size() int64 {
 	return file.TailSize + int64(float64(file.Size-file.TailSize)*float64(f.groups.Size())/float64(all.Size()))
 }
 
-// Remaining returns the bytes of restored files that the backend has yet to download. Any goroutine may
-// call it.
+// Remaining returns the bytes of restored files that the backend has yet to download. Any goroutine
+// may call it.
 func (b *Backend) Remaining() int64 { return b.list.remaining.Load() }
 
 // Remaining returns the bytes of files that the preloader has yet to download for the last call of

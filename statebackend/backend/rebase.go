@@ -23,8 +23,8 @@ func runsOf(entries []*entry) run.List {
 }
 
 const (
-	// maxOverlap is the number of runs with the same key group that an ack may list. If there are
-	// more, Finish merges some before the ack.
+	// maxOverlap limits the overlap of the runs in an ack, which is the number of runs that a read of
+	// one key may have to search. If more runs overlap, Finish merges some before the ack.
 	//
 	// A rebase starts earlier, when more than rebaseOverlap runs overlap besides the newest one. It
 	// then has the time until the next cut, so Finish rarely has to merge. Lower limits cause a little
@@ -335,7 +335,7 @@ func (l *List) waitFor(ctx context.Context, done chan struct{}) error {
 func (l *List) mergeAll(ctx context.Context) (written int64, err error) {
 	old := l.listed()
 	if len(old) == 0 || len(old) == 1 && old[0].own && old[0].firstAck == 0 {
-		return 0, nil // the only run is new
+		return 0, nil // the only run is new, so the snapshot is already independent of earlier ones
 	}
 	if err := l.waitCopied(ctx); err != nil {
 		return 0, err

@@ -150,7 +150,7 @@ func (l *List) listCut(ctx context.Context, s *Snapshot) (runs []*metapb.Run, wr
 	}
 	written += rewritten
 	switch {
-	case s.full && s.unrepaired != "": // the merge would fail the attempt
+	case s.full && s.unrepaired != "": // merging the damaged run would fail the whole attempt
 		return nil, 0, fmt.Errorf("merge all runs for %v: a run is damaged: %s", s.ID, s.unrepaired)
 	case s.full:
 		n, err := l.mergeAll(ctx)
@@ -219,7 +219,7 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 			err = l.removeLocal([]*entry{e})
 		}
 		return 0, errors.Join(ErrPrevious, err)
-	case l.o.MemoryLimit > 0: // intoMemory merges all runs
+	case l.o.MemoryLimit > 0: // no merge here, because intoMemory merges all runs afterwards
 		old = nil
 	case e != nil && len(old) > 0 && old[len(old)-1].run.Inline != nil:
 		oldest := len(old) == 1

@@ -90,7 +90,7 @@ func (s *storing) early(sn *Snapshot) func(run.File) {
 	entries := s.l.copyEntries()
 	n := len(entries)
 	switch {
-	case !objstore.Away(s.l.o.Store), s.l.o.MemoryLimit > 0, n > 0 && sn.full: // no gain, or the run will be merged with all others
+	case !objstore.Away(s.l.o.Store), s.l.o.MemoryLimit > 0, n > 0 && sn.full: // the store is local, or all runs will be merged
 		return nil
 	case n > 0 && entries[n-1].run.Inline != nil, runsOf(entries).Overlap() >= maxOverlap, n >= maxAckRuns: // the run will be merged with others
 		return nil

@@ -27,7 +27,7 @@ func (l *List) VerifyInBackground() {
 	var restored []*entry
 	l.mu.Lock()
 	for _, e := range l.mu.entries {
-		if e.copy.Load() != nil { // a fetch verifies what it copies
+		if e.copy.Load() != nil { // the run was fetched, which has verified it
 			e.unverified = false
 		} else if !e.own && !e.pinned {
 			restored = append(restored, e)

@@ -49,10 +49,11 @@ type Options struct {
 	// channel is overtaken.
 	Overtakes []bool
 	// AwaitProducers lets a barrier overtake only after it has been seen on all channels. It must be
-	// set if a subtask downstream has strict channels, or the job could deadlock. Suppose that this
-	// subtask forwards the barrier before its producer P has sent it. The subtask downstream blocks
-	// our channel and waits for the barrier on a strict channel that P also feeds. The back pressure
-	// from the blocked channel then reaches P, which never gets to the barrier.
+	// set if a subtask downstream has strict channels, or the job could deadlock. Suppose that a
+	// producer P feeds both this subtask S and, on a strict channel, the subtask D that follows S. If
+	// S forwards the barrier before P has sent it, D blocks the channel from S and waits for P's
+	// barrier. S then fills its output and stops reading, so P fills its own output and never gets to
+	// the barrier.
 	AwaitProducers bool
 }
 
@@ -61,7 +62,7 @@ type Options struct {
 type Aligner struct {
 	mode      Mode
 	overtakes []bool
-	await     bool // Options.AwaitProducers
+	await     bool // see Options.AwaitProducers
 
 	phase   phase
 	arrived []bool // by channel: the current barrier has arrived, or its capture is complete
@@ -137,8 +138,8 @@ func (a *Aligner) Due() (at time.Duration, ok bool) {
 	return a.injected + a.current.AlignmentTimeout, true
 }
 
-// Step handles one event that happened at now, and appends the resulting effects. now may come from any monotonic
-// clock, but always from the same one.
+// Step handles one event that happened at now, and appends the resulting effects. now may come from
+// any monotonic clock, but always from the same one.
 func (a *Aligner) Step(now time.Duration, e Event, effects []Effect) []Effect {
 	switch e.Kind {
 	case BarrierArrived:
@@ -214,8 +215,9 @@ func (a *Aligner) meet(now time.Duration, ch int, b stream.Barrier, effects []Ef
 		a.sent[ch] = true
 		a.unsent--
 	}
-	// A barrier that has overtaken records on one path overtakes here too. The checkpoint is at a
-	// commit of the source only if it is so on all paths.
+	// A barrier that has overtaken records on one path overtakes here too. AtCommit says that the
+	// barrier lies between two transactions of a database that the job reads. That holds for this
+	// subtask only if it holds on all its channels.
 	a.current.Unaligned = a.current.Unaligned || b.Unaligned
 	a.current.AtCommit = a.current.AtCommit && b.AtCommit
 	a.injected = min(a.injected, now-b.Age)
@@ -312,7 +314,7 @@ func (a *Aligner) startAll(now time.Duration, effects []Effect) []Effect {
 // start ends the alignment of the current checkpoint with a Start effect.
 func (a *Aligner) start(now time.Duration, effects []Effect) []Effect {
 	a.current.Age = now - a.injected
-	// The records that were processed so far end at a commit only if they are exactly those before the
+	// The snapshot lies between two transactions only if it has exactly the records before the
 	// barrier. An unaligned snapshot has fewer, and one in mode AtLeastOnce may have more.
 	a.current.AtCommit = a.current.AtCommit && !a.current.Unaligned && a.mode == ExactlyOnce
 	a.last, a.started, a.phase = a.current.ID, a.current.ID, flowing
@@ -380,8 +382,8 @@ func (a *Aligner) cancel(id stream.CheckpointID, effects []Effect) []Effect {
 	return effects
 }
 
-// count counts a barrier in mode AtLeastOnce. Channels are not blocked, so one may be any number of barriers ahead of
-// another, and several checkpoints may be in progress.
+// count counts a barrier in mode AtLeastOnce. Channels are not blocked, so one may be any number of
+// barriers ahead of another, and several checkpoints may be in progress.
 func (a *Aligner) count(now time.Duration, b stream.Barrier, effects []Effect) []Effect {
 	if b.ID <= a.last {
 		return effects

@@ -27,7 +27,7 @@ type Core struct {
 
 	complete  stream.CheckpointID // the last checkpoint whose alignment has ended
 	forwarded stream.CheckpointID // the checkpoint of the last Start; 0 after its Abandon
-	stop      stream.CheckpointID // the stop barrier that the subtask has passed; 0: none
+	stop      stream.CheckpointID // the stop checkpoint whose barrier the subtask has passed, or 0
 
 	leaderless bool // the leader was lost, and no leader has sent a command since
 
@@ -65,8 +65,8 @@ func New(o align.Options, stopped bool) Core {
 	return c
 }
 
-// Stopped reports whether the subtask has passed a stop barrier. It must emit nothing then, because no
-// checkpoint would commit those results (I27).
+// Stopped reports whether the subtask has passed a stop barrier. It must emit nothing then, because
+// no checkpoint would commit those results (I27).
 func (c *Core) Stopped() bool { return c.stop != 0 }
 
 // BarrierWaiting reports whether a barrier is aligned, but its checkpoint can't start yet.
@@ -102,8 +102,8 @@ func (c *Core) Failed(id stream.CheckpointID) bool { return c.snapshot(id).faile
 // Aligner returns the aligner, so that the shell can query it. Only the core may call its Step.
 func (c *Core) Aligner() *align.Aligner { return c.aligner }
 
-// Step handles one event, and appends its effects to dst. now may come from any monotonic clock, but
-// always from the same one.
+// Step handles one event, and appends its effects to dst. now may come from any monotonic clock,
+// but always from the same one.
 func (c *Core) Step(now time.Duration, e Event, dst []Effect) []Effect {
 	c.now, c.effects = now, dst
 	switch e.Kind {
@@ -217,8 +217,8 @@ func (c *Core) pass(e Event) {
 // of a kind that must wait for pending results (see tryStart).
 func (c *Core) completeBarrier(f align.Effect) {
 	b := f.Barrier
-	// The coordinator triggers no checkpoint after a stop that may still complete. A later barrier
-	// therefore shows that the stop has failed, even if its abort was lost, and the subtask resumes.
+	// The coordinator triggers no checkpoint while a stop is in progress. A later barrier therefore
+	// shows that the stop has failed, even if its abort was lost, and the subtask resumes.
 	c.complete, c.stop, c.waiting = b.ID, 0, nil
 	start := Effect{Kind: Start, Barrier: b, StartDelay: f.StartDelay, Alignment: f.Alignment}
 	waits := b.Kind == stream.TerminalBarrier || b.Kind == stream.StopBarrier || b.ClosesPhase
@@ -250,7 +250,7 @@ func (c *Core) tryStart(phase Phase) {
 	case phase == Expiring || phase == Ending:
 		// The end of the input has made all timers due, and the hooks run directly after them. The
 		// barrier keeps waiting until the shell sends Retry in phase Ended.
-	case terminal && phase == Running: // the job would finish without the rest of this subtask's input
+	case terminal && phase == Running: // the job must not finish while this subtask still has input
 		c.cancel(b.ID, errEarlyTerminal)
 	case b.Kind == stream.StopBarrier && phase == Running, b.ClosesPhase && !terminal:
 		c.effects = append(c.effects, Effect{Kind: AskReady, Barrier: b})
@@ -348,7 +348,7 @@ func (c *Core) abort(first, last stream.CheckpointID) {
 	if first <= c.deferredFor && c.deferredFor <= last {
 		c.deferredFor = 0
 	}
-	c.fail(first, last) // the aligner knows only the last checkpoint that it has started
+	c.fail(first, last) // the aligner would report only the last checkpoint that it has started
 	c.pass(Event{Kind: BarrierCancelled, Channel: align.Local, Barrier: stream.Barrier{ID: last}})
 }
 

@@ -28,8 +28,8 @@
 // # Rules
 //
 //   - Without a leader, every barrier that arrives is cancelled (Core.receive). Otherwise a
-//     checkpoint that the dead leader has triggered at only some sources would block channels until
-//     the next leader is elected (I11).
+//     checkpoint that the dead leader has triggered at only some sources would block channels for
+//     as long as there is no leader (I11).
 //   - No snapshot is taken while the end-of-input hooks run (Core.receive, Core.Draining). A
 //     snapshot does not record how far a hook has got, so a restore would repeat results that have
 //     been committed (I8).

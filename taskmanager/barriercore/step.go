@@ -63,8 +63,8 @@ type Event struct {
 // EffectKind is the kind of an Effect.
 type EffectKind uint8
 
-// Values of EffectKind. Each comment names the fields that are set. All effects on a checkpoint have
-// Barrier.ID.
+// Values of EffectKind. Each comment names the fields that are set. All effects on a checkpoint
+// have Barrier.ID.
 const (
 	// Block tells the shell to process nothing more from Channel.
 	Block EffectKind = iota + 1
@@ -106,8 +106,8 @@ const (
 	Decline
 )
 
-// Effect is an output of Core.Step. The shell executes the effects of a step in order, and processes no
-// record between them.
+// Effect is an output of Core.Step. The shell executes the effects of a step in order, and
+// processes no record between them.
 type Effect struct {
 	Kind    EffectKind
 	Channel int
@@ -125,8 +125,8 @@ type Driver struct {
 	// already, and otherwise the zero Event. It must not call Handle.
 	Execute func(Effect) (Event, error)
 
-	events  []Event  // scratch
-	effects []Effect // scratch
+	events  []Event  // a reused buffer
+	effects []Effect // a reused buffer
 }
 
 // Handle passes e to the core and executes the effects. It then does the same with the events that

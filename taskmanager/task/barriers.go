@@ -17,7 +17,7 @@ func (t *Task) event(ch int, e stream.Event) error {
 	t.doing(0, "")
 	switch e.Kind {
 	case stream.BarrierEvent:
-		if t.gate.Capturing(ch) && e.Barrier.ID == t.barriers.Aligner().Capturing() { // delivered before News was called
+		if t.gate.Capturing(ch) && e.Barrier.ID == t.barriers.Aligner().Capturing() { // the barrier ends a capture that the loop has not closed yet
 			t.gate.CloseCapture(ch)
 			return t.stepBarriers(barriercore.Event{Kind: barriercore.Captured, Channel: ch})
 		}
@@ -63,7 +63,7 @@ func (t *Task) stepBarriers(e barriercore.Event) error {
 	e.Phase = t.barrierPhase()
 	err := t.barriers.Handle(t.clock(), e)
 	t.setAlarm()
-	if a := t.barriers.Aligner(); t.gate != nil { // the ack has the bytes between the first and the last barrier
+	if a := t.barriers.Aligner(); t.gate != nil { // count the bytes processed during the alignment, for the ack
 		t.gate.Meter(a.Aligning() != 0 || a.Capturing() != 0)
 	}
 	return err
@@ -153,5 +153,5 @@ func (t *Task) draining() bool { return t.barriers.Draining(t.barrierPhase()) }
 // overdue reports whether a barrier would overtake, but is still missing on strict channels.
 func (t *Task) overdue() bool { return t.barriers.Aligner().Overdue() }
 
-// lastStarted returns the last checkpoint whose barrier was complete.
+// lastStarted returns the last checkpoint whose alignment has ended.
 func (t *Task) lastStarted() stream.CheckpointID { return t.barriers.LastComplete() }
