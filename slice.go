@@ -29,10 +29,10 @@ type sliceSource[T any] struct {
 	types   *codec.Types
 }
 
-// Bounded reports that the source ends; see operator.Source.
+// Bounded reports that the source ends; see operator.SourceInfo.
 func (sliceSource[T]) Bounded() bool { return true }
 
-// Connector names the format of the split; see operator.Source.
+// Connector names the format of the split; see operator.SourceInfo.
 func (sliceSource[T]) Connector() string { return position.FromSlice }
 
 // NewReader implements operator.Source.

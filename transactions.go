@@ -11,7 +11,7 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// This file plans the sinks that publish whole transactions of their source; see operator.Writer.
+// This file plans the sinks that publish whole transactions of their source; see operator.TransactionWriter.
 
 // transactionOptions completes the options of such a sink.
 func (e *Env) transactionOptions(id identity, o options) options {

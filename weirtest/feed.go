@@ -57,14 +57,14 @@ func (f *Feed[T]) change(do func()) {
 	}
 }
 
-// Bounded reports whether End has been called; see operator.Source.
+// Bounded reports whether End has been called; see operator.SourceInfo.
 func (f *Feed[T]) Bounded() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.ended
 }
 
-// Loads reports that a feed can be the table of a join; see operator.Source. It is loaded when the
+// Loads reports that a feed can be the table of a join; see operator.TableSource. It is loaded when the
 // records that were sent so far have been read.
 func (f *Feed[T]) Loads() bool { return true }
 
@@ -141,7 +141,7 @@ func (r *feedReader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	return operator.Polled{Status: operator.PollWait}, nil
 }
 
-// Loaded implements an optional method of a reader; see operator.Source.
+// Loaded implements an optional method of a reader; see operator.TableLoader.
 func (r *feedReader[T]) Loaded() bool {
 	r.feed.mu.Lock()
 	defer r.feed.mu.Unlock()

@@ -126,7 +126,7 @@ func (s inputSource[T, V]) NewEnumerator(*operator.SourceContext) (operator.Enum
 	return nil, nil
 }
 
-// Loads lets the stream be the table of a join; see operator.Source.
+// Loads lets the stream be the table of a join; see operator.TableSource.
 func (inputSource[T, V]) Loads() bool { return true }
 
 // NewReader implements operator.Source.

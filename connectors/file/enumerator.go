@@ -76,7 +76,7 @@ type enumerator struct {
 	comparing chan struct{} // closed when the last comparison has ended; nil before the first
 }
 
-// Connector names the format of the splits; see operator.Source.
+// Connector names the format of the splits; see operator.SourceInfo.
 func (*enumerator) Connector() string { return position.Files }
 
 // WantsKeyedState implements connector.KeyedStateUser.

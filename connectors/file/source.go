@@ -136,7 +136,7 @@ func newSource[T any](pattern string, opts []Option, newReader func(*sourceConfi
 	return s
 }
 
-// Bounded reports whether the files are listed only once; see operator.Source.
+// Bounded reports whether the files are listed only once; see operator.SourceInfo.
 func (s *Source[T]) Bounded() bool { return s.config.watch == 0 }
 
 // NewReader implements operator.Source.

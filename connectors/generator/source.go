@@ -55,10 +55,10 @@ type Source[T any] struct {
 
 var _ operator.Source[int] = (*Source[int])(nil)
 
-// Bounded reports whether the source ends and has no rate; see operator.Source.
+// Bounded reports whether the source ends and has no rate; see operator.SourceInfo.
 func (s *Source[T]) Bounded() bool { return s.n < math.MaxInt64 && s.config.rate == 0 }
 
-// Connector names the format of the splits; see operator.Source.
+// Connector names the format of the splits; see operator.SourceInfo.
 func (s *Source[T]) Connector() string {
 	if s.config.interleaved {
 		return position.Interleaved

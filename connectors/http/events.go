@@ -88,7 +88,7 @@ type enumerator struct {
 	notify    func()
 }
 
-// Connector names the format of the splits; see operator.Source.
+// Connector names the format of the splits; see operator.SourceInfo.
 func (*enumerator) Connector() string { return "http" }
 
 // Start implements operator.Enumerator.

@@ -51,7 +51,7 @@ type enumerator struct {
 	incomplete []string
 }
 
-// Connector names the format of the splits; see operator.Source.
+// Connector names the format of the splits; see operator.SourceInfo.
 func (*enumerator) Connector() string { return position.Kafka }
 
 func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator {
@@ -268,7 +268,7 @@ func (e *enumerator) Backlog() (watermark.Backlog, error) {
 	return b, nil
 }
 
-// Loaded reports whether all partitions that exist at the start are assigned; see operator.Source.
+// Loaded reports whether all partitions that exist at the start are assigned; see operator.TableLoader.
 func (e *enumerator) Loaded() bool {
 	b, _ := e.Backlog()
 	e.warnIncomplete() // the runtime asks only the sources of tables

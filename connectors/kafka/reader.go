@@ -256,7 +256,7 @@ func (r *reader[T]) look() {
 	r.fetcher.watch.ask(quiet)
 }
 
-// Loaded reports whether each partition has been read to its first known end; see operator.Source. That
+// Loaded reports whether each partition has been read to its first known end; see operator.TableLoader. That
 // is the high watermark, so a transaction that is open then is waited for. The watcher passes offsets
 // without records, such as those of aborted transactions.
 func (r *reader[T]) Loaded() bool {

@@ -102,14 +102,14 @@ type SourceOf[T any] struct {
 
 var _ operator.Source[int] = (*SourceOf[int])(nil)
 
-// Bounded reports whether the source has an end; see operator.Source.
+// Bounded reports whether the source has an end; see operator.SourceInfo.
 func (s *SourceOf[T]) Bounded() bool { return s.config.end.kind != endless }
 
-// Loads reports that the source can be a table; see operator.Source. That is loaded when each partition
+// Loads reports that the source can be a table; see operator.TableSource. That is loaded when each partition
 // has been read to where it ended when its reader first heard from it.
 func (s *SourceOf[T]) Loads() bool { return true }
 
-// Reloads reports whether a start without state reads all records; see operator.Source.
+// Reloads reports whether a start without state reads all records; see operator.TableSource.
 func (s *SourceOf[T]) Reloads() bool { return s.config.start.kind == fromEarliest }
 
 // NewReader implements operator.Source.

@@ -93,7 +93,7 @@ type enumerator struct {
 	notify func()
 }
 
-// Connector names the format of the splits; see operator.Source.
+// Connector names the format of the splits; see operator.SourceInfo.
 func (*enumerator) Connector() string { return position.RabbitMQ }
 
 // Start implements operator.Enumerator.

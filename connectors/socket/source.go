@@ -65,7 +65,7 @@ type enumerator struct {
 	notify    func()
 }
 
-// Connector names the format of the splits; see operator.Source.
+// Connector names the format of the splits; see operator.SourceInfo.
 func (*enumerator) Connector() string { return position.Socket }
 
 // Start implements operator.Enumerator.

@@ -33,7 +33,7 @@ type enumerator struct {
 	err   error
 }
 
-// Connector names the format of the splits; see operator.Source.
+// Connector names the format of the splits; see operator.SourceInfo.
 func (*enumerator) Connector() string { return position.Table }
 
 // Start implements operator.Enumerator.

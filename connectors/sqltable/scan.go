@@ -75,7 +75,7 @@ type scan struct {
 	err      error // error in the arguments of Scan
 }
 
-// Bounded reports whether the source ends, as a scan does; see operator.Source.
+// Bounded reports whether the source ends, as a scan does; see operator.SourceInfo.
 func (s *source[T]) Bounded() bool { return true }
 
 // NewReader implements operator.Source.

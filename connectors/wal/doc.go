@@ -31,7 +31,7 @@
 //
 // weir recover opens the Target, and calls only Verify and Committed. A drill drops the unwritten
 // batches; if Runtime.Drill is set, do not open the Target of production. The drill warns of the sink,
-// unless a wrapper of its writer has the method HandlesDrills; see operator.Writer.
+// unless a wrapper of its writer has the method HandlesDrills; see operator.RecoveryWriter.
 package wal
 
 // Implementation notes

@@ -36,7 +36,7 @@ type transactionWriter[T any] struct {
 	transactions *transactionCore
 }
 
-// MarkSourceCommit makes the next Prepare end the batch; see operator.Writer.
+// MarkSourceCommit makes the next Prepare end the batch; see operator.TransactionWriter.
 func (w *transactionWriter[T]) MarkSourceCommit() { w.transactions.atCommit = true }
 
 // batchTarget is a Target of any type.

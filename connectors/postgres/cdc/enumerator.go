@@ -186,12 +186,12 @@ func (e *enumerator) serves(reader, readers int) bool {
 	return reader < loaders && (reader+e.place*share)%loaders < share
 }
 
-// PhaseAssigned reports whether a phase can be closed; see operator.Enumerator.
+// PhaseAssigned reports whether a phase can be closed; see operator.PhasedEnumerator.
 func (e *enumerator) PhaseAssigned() bool {
 	return e.state.kind == claimedSplit && e.claiming || e.state.kind == assignedSplit
 }
 
-// NextPhase begins the load after the claim, and the log after the load; see operator.Enumerator.
+// NextPhase begins the load after the claim, and the log after the load; see operator.PhasedEnumerator.
 func (e *enumerator) NextPhase(results [][]byte) error {
 	if e.claiming {
 		e.claiming = false
@@ -225,15 +225,15 @@ func (e *enumerator) NextPhase(results [][]byte) error {
 	return nil
 }
 
-// Loaded reports whether the log is assigned, whose reader then says when the table is loaded; see operator.Source.
+// Loaded reports whether the log is assigned, whose reader then says when the table is loaded; see operator.TableLoader.
 func (e *enumerator) Loaded() bool { return e.state.kind == handedSplit }
 
-// Repeatable reports whether the load has ended, whose rows can be deleted before they are read again; see operator.Enumerator.
+// Repeatable reports whether the load has ended, whose rows can be deleted before they are read again; see operator.TableLoader.
 func (e *enumerator) Repeatable() bool {
 	return e.state.kind == logSplit || e.state.kind == handedSplit
 }
 
-// Unassigned reports whether there will be more splits; see operator.Enumerator.
+// Unassigned reports whether there will be more splits; see operator.EventTimeEnumerator.
 func (e *enumerator) Unassigned() bool { return !e.Loaded() }
 
 // Snapshot implements operator.Enumerator.

@@ -30,7 +30,7 @@ const formatVersion = 2
 // any table that the program lacks.
 const removedPrefix = "\x00"
 
-// The names of the connectors; see operator.Source. NB: persisted.
+// The names of the connectors; see operator.SourceInfo. NB: persisted.
 const (
 	tableConnector  = "postgres-changes"
 	tablesConnector = "postgres-tables"

@@ -190,30 +190,30 @@ func (r *reader) Snapshot(dst [][]byte) ([][]byte, error) {
 	return dst, nil
 }
 
-// PhaseResult returns the pieces that the reader has loaded; see operator.Enumerator.
+// PhaseResult returns the pieces that the reader has loaded; see operator.PhasedReader.
 func (r *reader) PhaseResult() []byte {
 	return (&split{kind: piecesSplit, pieces: r.pieces}).encode()
 }
 
-// NextPhase forgets the pieces, which the enumerator now has; see operator.Enumerator.
+// NextPhase forgets the pieces, which the enumerator now has; see operator.PhasedReader.
 func (r *reader) NextPhase() {
 	r.pieces = nil
 	r.loads.Wait() // short: it has sent its last page
 	r.loader.close()
 }
 
-// Loaded reports whether the emitted changes amount to a state that the tables have had; see operator.Source.
+// Loaded reports whether the emitted changes amount to a state that the tables have had; see operator.TableLoader.
 func (r *reader) Loaded() bool {
 	return r.follower == nil || r.verified && !r.lacksPartitions && r.splits[0].loaded()
 }
 
-// AtSourceCommit reports whether the emitted changes end with a transaction; see operator.Source. The
+// AtSourceCommit reports whether the emitted changes end with a transaction; see operator.ChangeReader. The
 // follower ends its pages at commits, so those within a page do not count.
 func (r *reader) AtSourceCommit() bool {
 	return r.follower == nil || r.page == nil && r.atCommit && r.Loaded()
 }
 
-// Repeatable reports whether a restore would find the records of the last poll again; see operator.Enumerator.
+// Repeatable reports whether a restore would find the records of the last poll again; see operator.TableLoader.
 // The enumerator answers for the first load.
 func (r *reader) Repeatable() bool { return !r.loadsLate }
 

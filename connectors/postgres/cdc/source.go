@@ -107,19 +107,19 @@ func newSource[T any](db sqltable.Database, slot string, tables []AnyTable, conv
 	return s
 }
 
-// Loads reports that the source can be the table of a join; see operator.Source.
+// Loads reports that the source can be the table of a join; see operator.TableSource.
 func (*source[T]) Loads() bool { return true }
 
-// Reloads reports that a start without state loads the whole table; see operator.Source.
+// Reloads reports that a start without state loads the whole table; see operator.TableSource.
 func (*source[T]) Reloads() bool { return true }
 
-// ReportsCommits lets the source feed a sink of whole transactions; see operator.Source.
+// ReportsCommits lets the source feed a sink of whole transactions; see operator.ChangeSource.
 func (*source[T]) ReportsCommits() bool { return true }
 
 // ReplicationSlot implements connector.SlotReader.
 func (s *source[T]) ReplicationSlot() string { return s.slot }
 
-// Connector names the format of the splits; see operator.Source.
+// Connector names the format of the splits; see operator.SourceInfo.
 func (s *source[T]) Connector() string {
 	if s.single {
 		return tableConnector

@@ -23,7 +23,7 @@ import (
 // enumeratorSuffix is appended to the uid of a source for its enumerator.
 const enumeratorSuffix = "#splits"
 
-// Names of connectors in plans and snapshots; see operator.Source.
+// Names of connectors in plans and snapshots; see operator.SourceInfo.
 //
 // NB: persisted.
 const (
