@@ -35,7 +35,7 @@ const deployGrace = 2 * time.Second
 // deploy starts the subtasks of d. If an older attempt of one of them still runs, d waits until it
 // has returned (I2).
 func (w *Worker) deploy(d *weirpb.Deploy) {
-	w.preloaders.last.endFetching(errDeployed)
+	w.preloaders.last.endFilePreload(errDeployed)
 	if p := w.copies.last; p != nil {
 		p.interrupt(errDeployed) // it still watches the disk
 	}

@@ -54,9 +54,9 @@ var (
 	errExpired  = errors.New("the leader has not continued the preload")
 )
 
-// endFetching ends p if it loads only files. p may be nil. A deployment rather waits for a table, which
+// endFilePreload ends p if it loads only files. p may be nil. A deployment rather waits for a table, which
 // it would otherwise have to load itself.
-func (p *preloading) endFetching(cause error) {
+func (p *preloading) endFilePreload(cause error) {
 	if p != nil && p.filesOnly {
 		p.end(cause)
 	}

@@ -145,7 +145,7 @@ func (w *Worker) expirePreloaders() {
 	}
 	w.preloaders.expiry = w.loop.After(keepPreloadedFor, func(*Worker) {
 		w.preloaders.expiry = nil
-		w.preloaders.last.endFetching(errExpired)
+		w.preloaders.last.endFilePreload(errExpired)
 		w.dropPreloaders(&w.preloaders, func(id preloaderID, _ *backend.Preloader) bool { return id.filesOnly })
 	})
 }
