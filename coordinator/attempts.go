@@ -9,39 +9,46 @@ import (
 )
 
 // This file decides which checkpoint goes next, and for how long it may keep others waiting (I48).
+// In the names of this file, an attempt is one try of a request, and not a deployment of a subtask.
 //
 // The barrier of a savepoint is always aligned, so under back pressure a savepoint can take much
-// longer than a periodic checkpoint. Sinks commit nothing while it runs. A savepoint therefore gets
-// a time slice. If a periodic checkpoint or another request has waited for longer than that, the
-// savepoint is aborted: it gives way. The savepoint then pauses for a multiple of the time that it
-// has used, and is tried again with twice the time slice.
+// longer than a periodic checkpoint. Sinks commit nothing while the savepoint is in progress. A
+// savepoint may therefore delay a periodic checkpoint only for a time slice, and another request
+// only for a shorter grace period. When either limit is exceeded, the savepoint is aborted: it
+// gives way. Its request then pauses (see pauseFactor), and is tried again with the exceeded limit
+// doubled.
 //
 // So periodic checkpoints get most of the time, and a slow savepoint eventually gets the whole
-// checkpoint timeout. It never gets more, because sinks choose the timeouts of their transactions
-// by that limit.
+// checkpoint timeout. A savepoint never gets more, because sinks derive the timeouts of their
+// transactions from the checkpoint timeout.
 //
-// A stop goes before all other requests, and never gives way. Its sources pause, so its queues
-// drain, and an abort would only fill them again. A stop fails at the timeout. A periodic
-// checkpoint then follows before any other request, so that sinks can commit.
+// A stop goes before all other requests, and never gives way. The sources pause for a stop, so the
+// job's queues empty, and an abort would only fill them again. A stop fails at the checkpoint
+// timeout. A periodic checkpoint then follows before any other request, so that sinks can commit.
 
 const (
-	// firstTimeSlice is how long a periodic checkpoint waits for the first attempt of a savepoint. An
-	// aligned barrier normally needs about a second for each edge of its path.
+	// firstTimeSlice is how long the first try of a savepoint may delay a periodic checkpoint, not
+	// counting the time to write state, which Coordinator.timeSlice adds. For comparison, the
+	// savepoint's aligned barrier normally needs about a second for each edge of its path through the
+	// job graph.
 	firstTimeSlice = 10 * time.Second
-	// firstGrace is how long another request waits for the first attempt of a savepoint. It is shorter
-	// than firstTimeSlice, because a client is waiting.
+	// firstGrace is how long the first try of a savepoint may delay a request of another kind. The
+	// value is less than firstTimeSlice, because a client is waiting for that request.
 	firstGrace = 3 * time.Second
-	// pauseFactor is the pause of a savepoint that has given way, as a multiple of the time that it
-	// has used. The value leaves three quarters of the time to periodic checkpoints.
+	// pauseFactor determines how long a savepoint that has given way waits before its next try:
+	// pauseFactor times its time slice. If another request has displaced the savepoint sooner, only
+	// the time until then counts. The value leaves three quarters of the time to periodic checkpoints.
 	pauseFactor = 3
-	// maxTimeouts limits the time slice, as a multiple of the checkpoint timeout. An attempt ends at
-	// the timeout anyway, so a longer time slice only lengthens the pause after the attempt.
+	// maxTimeouts limits a savepoint's time slice to this multiple of the checkpoint timeout. Each try
+	// of the savepoint ends at the timeout anyway. A time slice beyond the timeout therefore only
+	// lengthens the pause before the next try, which is computed from the time slice.
 	maxTimeouts = 4
 	// maxDoublings limits how often a time slice is doubled, so that the duration can't overflow.
 	maxDoublings = 16
 )
 
-// retryState is the history of a request under this leader.
+// retryState records how often a request has been tried, and when it may be tried again. It is not
+// persisted, so it covers only the tries under this leader.
 type retryState struct {
 	attempts  int       // number of checkpoints that were triggered for the request
 	overruns  int       // how many of them have expired, or given way to a periodic checkpoint
@@ -51,15 +58,17 @@ type retryState struct {
 
 func (t retryState) pauses() bool { return !t.retryAt.IsZero() }
 
-// isTimeSliced reports whether checkpoints of this kind may take much longer than periodic ones,
-// and are tried again. A full checkpoint gives way only when it expires, because an abort does not
-// end its uploads.
+// isTimeSliced reports whether checkpoints of this kind may take much longer than periodic ones, so
+// that their requests pause between two tries. That is true of savepoints and full checkpoints.
+// Unlike a savepoint, a full checkpoint is not aborted in favour of other checkpoints before it
+// expires, because an abort would not end its uploads.
 func isTimeSliced(kind stream.BarrierKind) bool {
 	return kind == stream.SavepointBarrier || kind == stream.FullBarrier
 }
 
-// Attempts returns the number of checkpoints that were triggered for a request, and the end of its
-// pause, which is zero if it does not pause.
+// Attempts returns the number of checkpoints that were triggered for the request with this trigger
+// id. If the request is waiting to be tried again, next is the earliest time of that try. Otherwise
+// next is zero.
 func (c *Coordinator) Attempts(trigger string) (n int, next time.Time) {
 	r, p := c.findRequest(trigger)
 	if p != nil {
@@ -71,13 +80,16 @@ func (c *Coordinator) Attempts(trigger string) (n int, next time.Time) {
 // ready reports whether a checkpoint may be triggered for r.
 func (c *Coordinator) ready(r request) bool { return !c.waits(r) && !r.pauses() }
 
-// stopIsNext reports whether a stop waits only for the checkpoints in progress.
+// stopIsNext reports whether a stop is queued that goes next, as soon as the checkpoints in
+// progress have ended. A queued stop with drain always counts.
 func (c *Coordinator) stopIsNext() bool {
 	return slices.ContainsFunc(c.requests, func(r request) bool { return r.drain || r.stops() && c.ready(r) })
 }
 
-// nextKind returns the kind of the next requested checkpoint, or 0. Savepoints and full checkpoints
-// go in the order of their arrival. Each kind satisfies the requests for a plain checkpoint.
+// nextKind returns the kind of the next requested checkpoint, or 0 if no request should be served
+// now. Savepoints and full checkpoints go in the order in which they were requested. A request for
+// a plain checkpoint decides the kind only if no other request is ready, because a checkpoint of
+// any kind satisfies it.
 func (c *Coordinator) nextKind() (kind stream.BarrierKind) {
 	switch {
 	case c.yield && c.periodicScheduled():
@@ -97,22 +109,24 @@ func (c *Coordinator) nextKind() (kind stream.BarrierKind) {
 	return kind
 }
 
-// timeSlice returns how long a periodic checkpoint waits for a savepoint that has already overrun
-// the given number of time slices. The result includes twice the usual duration of a checkpoint,
-// because even a savepoint with a fast barrier must write its state.
+// timeSlice returns how long a savepoint may delay a periodic checkpoint. The parameter overruns is
+// the number of earlier tries that ran out of time, and each of them doubles the result. The first
+// time slice includes twice the usual duration of a checkpoint, because even a savepoint with a
+// fast barrier must write its state.
 func (c *Coordinator) timeSlice(overruns int) time.Duration {
 	first := min(firstTimeSlice+2*c.usual, c.config.Timeout)
 	return min(first<<min(overruns, maxDoublings), maxTimeouts*c.config.Timeout)
 }
 
-// ownedBy reports whether the time-sliced checkpoint p was triggered for r. It is false for a
-// request of another kind, or a paused one, that p satisfies as well.
+// ownedBy reports whether p is a savepoint or a full checkpoint that was triggered for r.
+// Checkpoint p may also satisfy requests of another kind, and requests that are pausing between two
+// tries. For those the result is false.
 func (p *checkpoint) ownedBy(r request) bool {
 	return isTimeSliced(p.kind) && r.kind == p.kind && !r.pauses()
 }
 
-// beginAttempt counts the new checkpoint p as an attempt of its requests, and sets its time slice
-// and its deadline.
+// beginAttempt counts the new checkpoint p as one try of each request that p satisfies. It also
+// sets p's time slice, grace period and deadline.
 func (c *Coordinator) beginAttempt(p *checkpoint) {
 	for i, r := range p.requests {
 		p.requests[i].attempts++
@@ -148,8 +162,9 @@ func (c *Coordinator) attemptEnd(p *checkpoint) (at time.Time, cause Cause) {
 	case !c.canTrigger() && slices.ContainsFunc(c.requests, other), c.overtakes() && slices.ContainsFunc(p.requests, other):
 		limit(p.grace, Displaced)
 	}
-	// The savepoint gives way to periodic checkpoints only if their barriers may overtake. An aligned
-	// checkpoint would be no faster than the savepoint, and sinks commit with either.
+	// The savepoint gives way to periodic checkpoints only if the barriers of those checkpoints may
+	// overtake records. An aligned checkpoint would be no faster than the savepoint, and sinks commit
+	// after a savepoint just as they do after a checkpoint.
 	if c.overtakes() && c.config.Interval > 0 && !c.periodicSuspended {
 		limit(c.config.Interval+p.timeSlice, GaveWay)
 	}
@@ -178,12 +193,15 @@ func (c *Coordinator) advanceAttempts(now time.Time, effects []Effect) []Effect 
 	return effects
 }
 
-// endAttempt pauses the requests of the failed checkpoint p, so that other checkpoints get their
-// turn. It also pauses the requests of the same kind that are queued or arrive soon. Otherwise a
-// client that keeps asking for savepoints would starve the periodic checkpoints (I48).
+// endAttempt is called when checkpoint p has failed, and decides whether a periodic checkpoint goes
+// before the next request. If p is a savepoint or a full checkpoint that has expired or given way,
+// endAttempt pauses p's requests, so that other checkpoints get their turn. It also pauses the
+// other requests of the same kind, both queued ones and those that arrive during the pause.
+// Otherwise a client that keeps asking for savepoints would starve the periodic checkpoints (I48).
 func (c *Coordinator) endAttempt(now time.Time, p *checkpoint, cause Cause) {
 	if len(p.requests) > 0 || cause == GivenUp {
-		// After a withdrawal, requests yield only if a periodic checkpoint has become due meanwhile.
+		// A periodic checkpoint goes before the next request if p has expired. If p's request was
+		// withdrawn, the periodic checkpoint goes first only if it has become due since p was triggered.
 		c.yield = cause == Expired || cause == GivenUp && !now.Before(p.triggeredAt.Add(c.config.Interval))
 	}
 	if p.timeSlice == 0 || cause != Expired && cause != GaveWay && cause != Displaced {

@@ -10,12 +10,12 @@ const (
 	Expired        Cause = iota + 1 // acks were missing at the timeout
 	SubtaskRefused                  // a subtask declined, or sent an invalid ack
 	MetadataLost                    // _metadata could not be written
-	PointerRefused                  // the HA store refused the transaction that completes it
+	PointerRefused                  // the HA store refused the transaction that writes the pointer
 	AttemptLost                     // a participating subtask was lost
 	JobOver                         // the job ended or the coordinator was stopped
 	Superseded                      // a newer checkpoint got all its acks first
-	GaveWay                         // a periodic checkpoint had waited long enough for this savepoint
-	Displaced                       // another request had waited long enough for this savepoint
+	GaveWay                         // this savepoint had delayed a periodic checkpoint for too long
+	Displaced                       // this savepoint had delayed another request for too long
 	GivenUp                         // its request was withdrawn
 )
 
@@ -56,6 +56,7 @@ func (c Cause) counts() bool {
 	return false
 }
 
-// retries reports whether the requests of a checkpoint that has failed for this cause are queued
-// again. That is so if the failure says nothing about the next checkpoint, as after a lost attempt.
+// retries reports whether all requests of a checkpoint that has failed for this cause are queued
+// again. They are if the failure gives no reason to expect that the next checkpoint fails too, as
+// after the loss of a subtask. After other failures, retryOrReject decides for each request.
 func (c Cause) retries() bool { return !c.counts() && c != JobOver }

@@ -24,9 +24,10 @@ import (
 //	│           failed           │ ◀───────────┘  not found: recommitting, which
 //	└────────────────────────────┘    not committed  never fails, it reads back again (I4)
 //
-// If the first transaction has an unknown result, the checkpoint can never fail again. A read that
-// finds no pointer proves nothing, because the transaction may still be on its way. The checkpoint
-// therefore alternates between recommitting and reading-back until the pointer exists (I4).
+// Once the first transaction that writes the pointer has had an unknown result, the checkpoint can
+// no longer fail. A read that finds no pointer proves nothing, because that transaction may still
+// be applied later. The checkpoint therefore alternates between recommitting and reading-back until
+// the pointer exists (I4).
 //
 // If a subtask's attempt is lost while the pointer is being committed, the checkpoint is not
 // aborted, because all acked state is durable. A restore waits for the result of the commit (I5).
@@ -110,25 +111,28 @@ type checkpoint struct {
 	triggeredAt time.Time
 	ackedAt     time.Time
 	deadline    time.Time // when the checkpoint expires, if it is still pending or storing
-	// timeSlice is how long this savepoint may delay a periodic checkpoint, and grace is how long it
-	// may delay another request; see attempts.go.
+	// timeSlice is how long the checkpoint may delay a periodic checkpoint, and grace is how long it
+	// may delay another request. Both are zero unless the checkpoint is a savepoint or a full
+	// checkpoint, and only a savepoint is aborted for exceeding them; see attempts.go.
 	timeSlice    time.Duration
 	grace        time.Duration
 	parts        []part // sorted by subtask
 	missing      int    // number of subtasks that have not acked
 	newBytes     uint64
-	unverified   bool   // see Acked.Unverified
-	unrepaired   string // see Acked.Unrepaired
-	passed       string // see Acked.Passed
+	unverified   bool   // some ack lists restored files that have not been read yet
+	unrepaired   string // why a subtask could not write a damaged run again, or ""
+	passed       string // a suspected poison record that was read before the barrier, or ""
 	closes       bool   // its barrier closes a phase of a source; see closing.go
 	defersTimers bool   // DeferTimers has been sent
-	released     []int  // see NotifyCompleted.Released
-	backlogs     []int  // plan indexes of the joins that have acked with Acked.Backlog
-	maxTimings   Timings
-	deletes      []stream.CheckpointID      // see CommitPointer.Delete
-	requests     []request                  // the client requests that it satisfies
-	metadata     *metapb.CheckpointMetadata // set when it enters Storing
-	pointer      *metapb.CheckpointPointer  // set when it enters Committing
+	// released has the plan indexes of the operators for which sources need no longer wait once this
+	// checkpoint has closed a phase; see NotifyCompleted.Released.
+	released   []int
+	backlogs   []int // plan indexes of the joins that have acked with Acked.Backlog
+	maxTimings Timings
+	deletes    []stream.CheckpointID      // subsumed checkpoints whose pointers its CommitPointer deletes
+	requests   []request                  // the client requests that it satisfies
+	metadata   *metapb.CheckpointMetadata // set when it enters Storing
+	pointer    *metapb.CheckpointPointer  // set when it enters Committing
 }
 
 func (p *checkpoint) enter(to State) {

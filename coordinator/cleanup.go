@@ -11,13 +11,13 @@ import (
 )
 
 // subsume deletes the oldest completed checkpoints, beginning with their pointers in the HA store,
-// so that Config.Retained remain. Pinned checkpoints, which a savepoint or another job needs, are
-// kept and are not counted.
+// so that Config.Retained checkpoints remain. Pinned checkpoints, which a savepoint or another job
+// needs, are kept and are not counted.
 //
-// After a restore, new checkpoints list the restored state files before the subtasks have read them
-// (c.unverified). One of these files may be damaged, and with it every checkpoint since the
-// restore. So the checkpoints before the restored one are kept as well until the files are
-// verified.
+// After a restore, new checkpoints list the restored state files before the subtasks have read
+// them. One of these files may be damaged, and with it every checkpoint since the restore. So until
+// the files are verified (c.unverified), the oldest Config.Retained-1 checkpoints are kept as well.
+// Normally these are the checkpoints before the restored one.
 func (c *Coordinator) subsume(effects []Effect) []Effect {
 	oldest := 0
 	for spared := 0; c.unverified && spared < c.config.Retained-1 && oldest < len(c.completed); oldest++ {
@@ -28,23 +28,25 @@ func (c *Coordinator) subsume(effects []Effect) []Effect {
 	return c.deletePointers(oldest, c.config.Retained, effects)
 }
 
-// needed reports whether a checkpoint is pinned or kept.
+// needed reports whether the checkpoint with pointer p must not be deleted, because it is pinned or
+// because workers are preloading its files (see Kept).
 func (c *Coordinator) needed(p *metapb.CheckpointPointer) bool {
 	return len(p.Pins) > 0 || p.CheckpointId == uint64(c.kept) && c.phase < PhaseCommitting
 }
 
-// deletePointers removes the checkpoints in c.completed[from:] from the HA store, except for pinned
-// ones and the newest keep others. pointersDeleted deletes their files later.
+// deletePointers removes the checkpoints in c.completed[from:] from the HA store. It spares those
+// that are pinned or protected by Kept. Of the others it spares the newest, as many as the
+// parameter keep says. The files of the removed checkpoints are deleted later, by pointersDeleted.
 //
-// If keep is not 0 and the newest checkpoint is damaged, intact checkpoints are spared too.
-// Otherwise checkpoints that all list the damaged file would subsume the last one that can be
-// restored (I52).
+// If the parameter keep is not 0 and the newest checkpoint is damaged, intact checkpoints are
+// spared too. Otherwise the checkpoints that list the damaged file would subsume the last
+// checkpoint that can be restored (I52).
 func (c *Coordinator) deletePointers(from, keep int, effects []Effect) []Effect {
 	var ids []stream.CheckpointID
 	var last Completed
 	unpinned := 0
-	// The damage may have been found by the verification (Damaged), or by a restore, which clears
-	// Metadata.
+	// The newest checkpoint is damaged if the verification has found a bad file, which c.Damaged
+	// reports, or if a restore has found one, which sets the field Metadata to nil.
 	damaged := c.Damaged() || len(c.completed) > 0 && c.completed[len(c.completed)-1].Metadata == nil
 	for i := len(c.completed) - 1; i >= from; i-- {
 		p := c.completed[i].Pointer
@@ -72,10 +74,12 @@ func (c *Coordinator) deletePointers(from, keep int, effects []Effect) []Effect 
 	return append(effects, DeletePointers{IDs: ids})
 }
 
-// maxDeferInterval is the longest checkpoint interval at which the deletion of a subsumed pointer
-// is deferred. If transactions are costly, that deletion becomes a part of the transaction that
-// completes the next checkpoint, which saves one of the three writes of a small checkpoint. With a
-// longer interval, storing one more checkpoint for so long would cost more than the write.
+// maxDeferInterval is the longest checkpoint interval at which the coordinator defers deleting the
+// pointer of a subsumed checkpoint. It does so only if transactions are costly
+// (Config.CostlyWrites). The deletion then becomes a part of the transaction that completes the
+// next checkpoint. That saves one of the three writes of a small checkpoint: its _metadata, its
+// pointer, and this deletion. With a longer interval, storing the subsumed checkpoint until the
+// next one completes would cost more than the saved write.
 const maxDeferInterval = time.Minute
 
 // takeDeferred returns the id of the checkpoint whose deletion is deferred, if there is one. The
@@ -88,8 +92,9 @@ func (c *Coordinator) takeDeferred() (ids []stream.CheckpointID) {
 	return ids
 }
 
-// keepDeferred cancels the deferred deletion, and retains that checkpoint again. It is called when
-// damage is found or suspected, because that checkpoint may be the only intact one (I52).
+// keepDeferred retains the subsumed checkpoint in c.deferredDelete again, if there is one, and
+// cancels the deletion of its pointer. It is called when damage is found or suspected, because the
+// subsumed checkpoint may be the only intact one (I52).
 func (c *Coordinator) keepDeferred() {
 	if d := c.deferredDelete; d != nil {
 		id := c.takeDeferred()[0]
@@ -99,8 +104,9 @@ func (c *Coordinator) keepDeferred() {
 	}
 }
 
-// deleteDeferred deletes the deferred pointer in a transaction of its own, if the next checkpoint
-// is late or the job has stopped running.
+// deleteDeferred deletes the pointer of the subsumed checkpoint in c.deferredDelete in a
+// transaction of its own, if the next checkpoint is late or the job has left PhaseRunning. Normally
+// the transaction that completes the next checkpoint deletes that pointer.
 func (c *Coordinator) deleteDeferred(now time.Time, effects []Effect) []Effect {
 	switch {
 	case c.deferredDelete == nil:
@@ -166,9 +172,9 @@ func (c *Coordinator) objectsDeleted(now time.Time, e ObjectsDeleted, effects []
 }
 
 // awaitCommitted finishes the job once every subtask has committed the terminal checkpoint. Until
-// then, it periodically notifies the remaining subtasks again. No later checkpoint makes up for a
-// lost notification here. And the clean-up of a finished job deletes its checkpoints, so results
-// that were not committed by then would be lost (I28).
+// then, it periodically notifies the remaining subtasks again, because no later checkpoint would
+// make up for a lost notification. The job must not finish earlier: the clean-up of a finished job
+// deletes its checkpoints, so results that were not committed by then would be lost (I28).
 func (c *Coordinator) awaitCommitted(now time.Time, effects []Effect) []Effect {
 	terminal := c.terminalID()
 	missing := func(m member) bool { return m.committed < terminal }
@@ -242,8 +248,8 @@ func (c *Coordinator) jobEnded(now time.Time, e JobEnded, effects []Effect) []Ef
 		c.sweep = sweepIdle
 	}
 	c.keep = c.keep || e.Retain
-	// The checkpoints are kept if the newest may be damaged: a user cancels such a job in order to
-	// start it from an older checkpoint.
+	// A cancelled job keeps its checkpoints despite DeleteOnCancellation if the newest checkpoint may
+	// be damaged. A user cancels such a job in order to start it from an older checkpoint.
 	deletes := e.State == "CANCELED" && c.config.Retention == DeleteOnCancellation && !c.Damaged() && !c.Suspected()
 	if (e.State == "FINISHED" || e.Discard || deletes) && !c.keep {
 		c.cleanup = deleteAll
@@ -261,7 +267,8 @@ func (c *Coordinator) finishCleaning(effects []Effect) []Effect {
 	case c.cleanup == deleteAll:
 		effects = c.deletePointers(0, 0, effects)
 	case slices.ContainsFunc(c.completed, func(d Completed) bool { return d.Metadata == nil }):
-		// A damaged checkpoint may list objects of any other checkpoint, so keep them all.
+		// The _metadata of a damaged checkpoint is not known, and may list objects of any other
+		// checkpoint. So no checkpoint is deleted.
 	case c.keep: // keep only the newest checkpoint, for a later job to start from
 		effects = c.deletePointers(0, 1, effects)
 	default: // drop checkpoints that were kept only because they were pinned

@@ -9,21 +9,24 @@ import (
 
 // This file tells a waiting source when all earlier records have been processed, which is called
 // closing a phase. A source waits between two of its own phases, such as the rows of a table and
-// its log, and while an operator needs other input first (job.SourceDependency).
+// its log. It also waits while an operator downstream needs other input first
+// (job.SourceDependency).
 //
 // An ordinary checkpoint does not prove that the records were processed, because its barriers may
-// overtake them. So while a subtask reports that it waits, each barrier has
-// stream.Barrier.ClosesPhase, and overtakes nothing.
+// overtake them. So when a subtask reports that it waits, the next barrier has the flag
+// stream.Barrier.ClosesPhase, and overtakes no records.
 //
-// The source continues only when all subtasks have also committed that checkpoint (I58). In the
-// next phase, the records of a key may reach another subtask of a sink. If that subtask committed
-// before the first one, the older value would overwrite the newer one in the target.
+// The source continues only when all subtasks have also committed that checkpoint (I58). The
+// records of a key may reach one subtask of a sink in the old phase, and another subtask in the
+// next phase. If the second subtask committed before the first, the older value would overwrite the
+// newer one in the sink's target.
 //
-// A join may still have results to emit when the barrier passes it (Acked.Backlog). Such a
-// checkpoint closes no phase, and does not end at a commit of the source. If new changes kept
-// arriving, the join might never empty its backlog. So while a phase or a sink of whole
-// transactions waits, the coordinator pauses the join's sources, which then report that they wait
-// too.
+// A join may still have results to emit when the barrier passes it, which is called a backlog
+// (Acked.Backlog). Such a checkpoint closes no phase. Nor does the output before its barrier
+// correspond to a committed state of the source, which a sink needs if it publishes only whole
+// transactions of the source. If new changes kept arriving, the join might never empty its backlog.
+// So if a phase is to be closed, or if the join's sources feed such a sink, the coordinator pauses
+// those sources. They then report that they wait, like a source between two phases.
 //
 // The coordinator persists none of this. Subtasks repeat their reports, so after a lost message or
 // a change of leader another checkpoint closes the phase.
@@ -32,15 +35,16 @@ import (
 // for. It replaces the previous report of that execution.
 type PhaseReported struct {
 	Execution job.Execution
-	// HeldFor has plan indexes. For a reader, these are the operators that need other input first. For
-	// an operator that keeps a table, they are the sources that are reloading the table; see
-	// job.Reload.
+	// HeldFor lists the operators that the subtask is waiting for, by their plan indexes. A source's
+	// reader lists the operators that need other input before they can take its records. An operator
+	// that keeps a table lists the sources that are reloading the table; see job.Reload.
 	HeldFor []int
-	// Loaded is set by a reader that has emitted its part of the table's initial rows. An operator
-	// that keeps a table sets it once it has no rows of an earlier load.
+	// Loaded is set by a source's reader that has emitted its share of a table's initial rows. An
+	// operator that keeps a table sets Loaded once no rows remain from before the table was reloaded.
 	Loaded bool
-	// Finished is set by an enumerator whose readers have all finished the current phase. A reader
-	// sets it while it pauses at a commit to wait for a barrier, or pauses for the backlog of a join.
+	// Finished is set by a source's split enumerator when all its readers have finished the current
+	// phase. A reader sets Finished while it waits for a barrier at the end of a transaction in its
+	// input, or while it pauses so that a join can emit its backlog of results.
 	Finished bool
 }
 
@@ -60,14 +64,16 @@ func (c *Coordinator) phaseReported(e PhaseReported) {
 		if m.phase = e; waited != e.waits() {
 			c.phased = e.waits() || slices.ContainsFunc(c.members, func(m member) bool { return m.phase.waits() })
 		}
-		// No phase is closed during a drain, so a waiting source ends only through DrainSources. If a
-		// source still reports that it waits, that message may have been lost, and it is sent again.
+		// During a stop with drain no phase is closed, so a waiting source ends only when it gets
+		// DrainSources. If a source still reports that it waits, DrainSources may have been lost, and is
+		// sent again.
 		c.drainSent = c.drainSent && !e.waits()
 	}
 }
 
-// closing reports whether the next checkpoint must close a phase, and returns the elements of
-// PhaseReported.HeldFor that this checkpoint releases. No phase is closed during a drain: the drain
+// closing reports whether the next checkpoint must close a source's phase. It also returns the plan
+// indexes of the operators that subtasks are waiting for (PhaseReported.HeldFor), and need no
+// longer wait for after that checkpoint. No phase is closed during a stop with drain: the drain
 // ends sources before the end of their input, so a table would count as loaded although rows are
 // missing.
 func (c *Coordinator) closing() (closes bool, released []int) {
@@ -89,9 +95,11 @@ func (c *Coordinator) closing() (closes bool, released []int) {
 	return closes || len(released) > 0, released
 }
 
-// satisfied reports whether the sources that an operator waits for have emitted all that it needs:
-// they have ended, or have loaded their table. If the plan has no dependency for this index, it is
-// that of a source which is reloading a table, and the table waits for that source.
+// satisfied reports whether the sources that an operator waits for have emitted all that the
+// operator needs: they have ended, or have loaded their table. The parameter operator is a plan
+// index from PhaseReported.HeldFor. If the graph has no SourceDependency for that index, the index
+// belongs to a source that is reloading a table, and the result says whether that source has ended
+// or has loaded the table.
 func (c *Coordinator) satisfied(operator int) bool {
 	h := job.SourceDependency{Awaited: []int{operator}, Table: true}
 	if i := slices.IndexFunc(c.graph.SourceDependencies, func(h job.SourceDependency) bool { return h.Operator == operator }); i >= 0 {
@@ -104,8 +112,9 @@ func (c *Coordinator) satisfied(operator int) bool {
 	})
 }
 
-// sourcesToPause returns the sources that must pause so that the joins with a backlog in p can
-// catch up; see NotifyCompleted.Paused.
+// sourcesToPause returns the plan indexes of the sources that must pause so that joins can catch
+// up. These are the joins that still had results to emit when p's barrier passed them
+// (Acked.Backlog). The result is sent in NotifyCompleted.Paused.
 func (c *Coordinator) sourcesToPause(p *checkpoint) (sources []int) {
 	plan := c.graph.Plan
 	for _, join := range p.backlogs {
@@ -130,8 +139,8 @@ func (c *Coordinator) openPhase(effects []Effect) []Effect {
 	return c.notifyOf(NotifyCompleted{ID: p.id, ClosesPhase: true, Released: p.released}, p.executions(), effects)
 }
 
-// closingScheduled reports whether a checkpoint will be triggered at closeAt, even without periodic
-// ones.
+// closingScheduled reports whether a checkpoint will be triggered at c.closeAt in order to close a
+// source's phase. That happens even if the job has no periodic checkpoints.
 func (c *Coordinator) closingScheduled() bool {
 	if len(c.open) > 0 || !c.canTrigger() {
 		return false

@@ -82,8 +82,9 @@ func (c *Coordinator) pendingPart(id stream.CheckpointID, e job.Execution) *part
 	return t
 }
 
-// ImplausibleAck returns the reason why a correct subtask can't have sent this ack, or "" if it
-// can. A late ack is plausible, although it has no effect.
+// ImplausibleAck returns the reason why a correct subtask can't have sent an ack of checkpoint id
+// from execution e. It returns "" if the ack is plausible. A late ack is plausible, although it has
+// no effect.
 func (c *Coordinator) ImplausibleAck(id stream.CheckpointID, e job.Execution) string {
 	switch p := c.find(id); {
 	case c.phase == PhaseNew: // before TookOver, the coordinator knows no checkpoints
@@ -103,7 +104,7 @@ func (c *Coordinator) ImplausibleAck(id stream.CheckpointID, e job.Execution) st
 }
 
 // acked applies a subtask's ack to its checkpoint. An invalid ack aborts the checkpoint. The last
-// ack does not complete the checkpoint: it only lets store write the _metadata.
+// ack does not complete the checkpoint: it only allows Coordinator.store to write the _metadata.
 func (c *Coordinator) acked(now time.Time, e Acked, effects []Effect) []Effect {
 	attempt := e.Execution.Attempt.String()
 	t := c.pendingPart(e.ID, e.Execution)
@@ -115,8 +116,9 @@ func (c *Coordinator) acked(now time.Time, e Acked, effects []Effect) []Effect {
 		if dead || c.attempts[attempt] {
 			c.registry.addUnreferenced(e.ID, e.Operators, e.StillReads, attempt)
 		}
-		// Look for deletable objects only if the attempt is dead. A live attempt may list its
-		// objects again, and an aborted checkpoint can cause thousands of late acks.
+		// Search for deletable objects only if the attempt is dead. The objects of a live attempt can't
+		// be deleted yet, because the attempt may list them again. Searching after every late ack would
+		// also be costly, because an aborted checkpoint can cause thousands of them.
 		if dead {
 			effects = c.collect(effects)
 		}
@@ -150,9 +152,10 @@ func (c *Coordinator) acked(now time.Time, e Acked, effects []Effect) []Effect {
 
 // store starts writing the _metadata of the oldest checkpoint that has all its acks.
 //
-// Checkpoints are stored one at a time, so that they complete in the order of their ids. If 8
-// completed before 7, a restart would restore 7 although sinks had committed up to 8. Older
-// checkpoints that still lack acks are aborted, because this one makes them unnecessary.
+// Checkpoints are stored one at a time, so that they complete in the order of their ids. If
+// checkpoint 8 completed before checkpoint 7, a restart would restore 7 although sinks had
+// committed up to 8. Older checkpoints that still lack acks are aborted, because the checkpoint
+// that is being stored makes them unnecessary.
 func (c *Coordinator) store(now time.Time, effects []Effect) []Effect {
 	if len(c.open) > 0 && c.open[0].state != Pending {
 		return effects
@@ -285,10 +288,11 @@ func (c *Coordinator) pointerCommitted(now time.Time, e PointerCommitted, effect
 	return append(effects, ReadPointer{ID: p.id, After: unknownOutcomeDelay})
 }
 
-// pointerRead completes the checkpoint if its pointer was found in the HA store, and otherwise
-// commits the pointer again. A missing pointer does not prove that the first transaction has
-// failed, because that may be applied later. Repeating the transaction is harmless, since it writes
-// the same entry.
+// pointerRead handles the result of reading a pointer back, after the transaction that writes it
+// has had an unknown result. It completes the checkpoint if the pointer was found in the HA store,
+// and commits the pointer again if it was not. A missing pointer does not prove that the earlier
+// transaction has failed, because the store may still apply it. Repeating the transaction is
+// harmless, since it writes the same entry.
 func (c *Coordinator) pointerRead(now time.Time, e PointerRead, effects []Effect) []Effect {
 	if e.Outcome == Fenced {
 		return c.fenced(effects)
@@ -323,7 +327,8 @@ func (c *Coordinator) complete(now time.Time, p *checkpoint, effects []Effect) [
 	if p.closes {
 		c.closeAt = now.Add(closingPause)
 	}
-	// A join with a backlog has not emitted all results of the old phase, so p can't close it.
+	// If a join still had results to emit when the barrier passed it, the records of the source's
+	// phase have not all been processed, so p does not close that phase.
 	if p.closes && len(p.backlogs) == 0 {
 		c.closed = cmp.Or(c.closed, p)
 	}
@@ -369,12 +374,14 @@ func (c *Coordinator) complete(now time.Time, p *checkpoint, effects []Effect) [
 }
 
 // abort fails checkpoint p. The transaction that would complete p must not have been sent, or must
-// have definitely failed. If too many checkpoints have failed in a row, abort also fails the job.
+// have definitely failed. If too many checkpoints have failed in a row, abort also fails the job,
+// unless a restart could lose state (I53).
 func (c *Coordinator) abort(now time.Time, p *checkpoint, cause Cause, reason string, effects []Effect) []Effect {
 	p.enter(Aborted)
 	c.close(p)
 	c.abortedAt = now
-	// A requested checkpoint does not count, because a failed savepoint must not restart the job.
+	// The failure of a requested checkpoint does not count against Config.TolerableFailures, because a
+	// failed savepoint must not restart the job.
 	if cause.counts() && len(p.requests) == 0 {
 		c.failures++
 	}
@@ -402,13 +409,15 @@ func (c *Coordinator) abort(now time.Time, p *checkpoint, cause Cause, reason st
 		c.triggerAt = retry
 	}
 	effects = c.retryOrReject(now, p, cause, reason, effects)
-	// Requests now wait until a periodic checkpoint has started, so start that one early.
+	// If c.yield is set, requests wait until a periodic checkpoint has started, so that checkpoint is
+	// triggered early.
 	if c.yield {
 		c.triggerAt = now.Add(pause)
 	}
 	effects = c.verification.repairFailed(p, cause, reason, effects)
-	// A failover restores the newest checkpoint. While that is at risk, the running subtasks may have
-	// the only good state, so the job keeps running however many checkpoints fail (I53).
+	// A failover restores the newest checkpoint, or the source snapshot if there is none. While that
+	// snapshot may be damaged or missing, the running subtasks may have the only good state, so the
+	// job keeps running however many checkpoints fail (I53).
 	if cause.counts() && c.failures > c.config.TolerableFailures && !c.StateAtRisk() {
 		c.failures = 0
 		return c.checkFolder(now, CheckFolder{Fail: fmt.Sprintf("%d checkpoints failed one after the other, %d are tolerated; the last: %v: %s",
@@ -437,7 +446,8 @@ func (c *Coordinator) notify(executions []job.Execution, effects []Effect) []Eff
 	newest := c.completed[len(c.completed)-1].Pointer
 	n := NotifyCompleted{ID: stream.CheckpointID(newest.CheckpointId), Terminal: newest.Terminal, Paused: c.toPause}
 	// A subsumed checkpoint counts as restorable until its pointer is deleted, because a new leader
-	// would still find it. A source must not release its input from after that checkpoint yet.
+	// would still find it. Until then, sources must remain able to read the input that follows that
+	// checkpoint again.
 	n.Oldest = slices.Min(append(slices.Clone(c.subsumed), stream.CheckpointID(c.completed[0].Pointer.CheckpointId)))
 	if c.deferredDelete != nil {
 		n.Oldest = min(n.Oldest, stream.CheckpointID(c.deferredDelete.Pointer.CheckpointId))

@@ -7,8 +7,9 @@ import (
 	"github.com/weirstream/weir/internal/cluster/job"
 )
 
-// Retention decides whether the checkpoints of a cancelled job are kept. Those of a FINISHED job
-// are always deleted, and those of a FAILED job are always kept.
+// Retention decides whether the checkpoints of a cancelled job are kept. It has no effect on other
+// jobs: the checkpoints of a FINISHED job are deleted, and those of a FAILED job are kept.
+// JobEnded.Discard, JobEnded.Retain and Unpinned.Keep override these rules.
 type Retention uint8
 
 const (
@@ -39,15 +40,16 @@ type Config struct {
 	Timeout time.Duration
 	// MinPause is the minimum time between the end of a checkpoint and the next trigger.
 	MinPause time.Duration
-	// TolerableFailures is the number of checkpoints that may fail in a row; one more fails the
-	// job. A completed checkpoint resets the count.
+	// TolerableFailures is the number of checkpoints that may fail in a row; one more fails the job. A
+	// completed checkpoint resets the count. Failures of requested checkpoints are not counted, nor
+	// are aborts for an outside reason such as a lost subtask (see Cause.counts).
 	TolerableFailures int
 	// Retained is the number of completed checkpoints to keep (num-retained). 0 means 1.
 	Retained int
 	// Retention decides whether the checkpoints are kept if the job is cancelled.
 	Retention Retention
-	// Concurrent is the number of checkpoints that may be in progress (max-concurrent-checkpoints).
-	// 0 means 1. If MinPause is set it is always 1, as in Flink.
+	// Concurrent is the number of checkpoints that may be in progress (max-concurrent-checkpoints). 0
+	// means 1. If MinPause is set, Concurrent is always 1, as in Flink.
 	Concurrent int
 	// Alignment decides whether barriers may overtake records. AlignmentTimeout is the age at which
 	// a barrier starts to do so; 0 means immediately.
@@ -64,7 +66,8 @@ type Config struct {
 	// OrphansAfter is the delay between a deployment and the search for orphaned objects. It gives
 	// disconnected attempts time to stop writing. 0 means 1 minute.
 	OrphansAfter time.Duration
-	// VerifyInterval is the time between two verifications of the newest checkpoint. 0 disables them.
+	// VerifyInterval is the time between two periodic verifications of the newest checkpoint. 0
+	// disables those, but files are still verified on request or when they are suspect.
 	VerifyInterval time.Duration
 	// CostlyWrites means that each transaction of the HA store may be a paid request to an object
 	// store. The coordinator then combines transactions; see maxDeferInterval.
@@ -133,9 +136,10 @@ type Identity struct {
 // _metadata, regardless of the job's parallelism.
 const (
 	maxInlineTotal = 8 << 20
-	// maxAllInline replaces maxInlineTotal for a job that stores all its state inline. On a
-	// restore, that state is sent to the workers in Deploy messages. The limit is therefore below
-	// weirpb.MaxMessage, with room left for operator state.
+	// maxAllInline is the limit, instead of maxInlineTotal, for a job that stores all its state
+	// inline. On a restore, that state is sent to the workers in Deploy messages. The limit is
+	// therefore below the maximum size of a message, weirpb.MaxMessage, with room left for operator
+	// state.
 	maxAllInline = 192 << 20
 )
 

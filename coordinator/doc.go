@@ -21,11 +21,12 @@
 //     coordinator learns of it, it tells the sinks to commit, and deletes older checkpoints
 //     (Coordinator.complete).
 //
-// The pointer decides, and not the last ack or the file, because a new leader finds checkpoints
-// only through their pointers. Suppose that sinks committed after step 3, and that the leader died
-// before step 4. The next leader would restore the checkpoint before, and the job would publish the
-// same results again (I24). A file could not take the pointer's place either: a deposed leader can
-// still write files, whereas the HA store rejects its transactions (I1).
+// The pointer decides whether a checkpoint is complete, and not the last ack or the file _metadata,
+// because a new leader finds checkpoints only through their pointers. Suppose that sinks committed
+// after step 3, and that the leader died before step 4. The next leader would restore the previous
+// checkpoint, and the job would publish the same results again (I24). A file could not take the
+// pointer's place either: a deposed leader can still write files, whereas the HA store rejects that
+// leader's transactions (I1).
 //
 // The transaction may time out and be applied all the same. The coordinator can then neither abort
 // the checkpoint, which would delete files that a pointer names, nor treat it as complete. It reads
@@ -36,19 +37,33 @@
 //
 // A new leader makes a new Coordinator, and passes it the persisted pointers
 // (Coordinator.tookOver). The checkpoints that were in progress are forgotten, and their ids are
-// never used again (I7). Package jobmanager/execgraph decides which subtasks keep running. The
-// coordinator tells those subtasks to abort the forgotten checkpoints, and notifies them of the
-// newest completed one again, because the old leader may have died before its notification
-// (Coordinator.adopted).
+// never used again (I7). Package jobmanager/execgraph decides which subtasks keep running; the new
+// leader is said to adopt them. The coordinator tells those subtasks to abort the forgotten
+// checkpoints, and notifies them of the newest completed one again, because the old leader may have
+// died before it sent that notification (Coordinator.adopted).
 //
 // # Terms
 //
 // An attempt is one deployment of a subtask, and an execution names a subtask together with its
-// attempt. A run is an immutable, sorted set of files with keyed state. A checkpoint is subsumed
-// when newer ones have made it unnecessary. The terminal checkpoint is the job's last one, after
-// the end of its input or for a stop. The source snapshot is the savepoint, or the checkpoint of
-// another job, that the job was started from. A pin keeps a checkpoint from being deleted while it
-// is copied to a savepoint, or while another job starts from it.
+// attempt. A member is a subtask with its current execution. A plan index is the index of an
+// operator in the job's plan. A run is an immutable, sorted set of files with keyed state. A
+// checkpoint is subsumed when newer ones have made it unnecessary. The terminal checkpoint is the
+// job's last one, after the end of its input or for a stop. The source snapshot is the savepoint,
+// or the checkpoint of another job, that the job was started from. A pin keeps a checkpoint from
+// being deleted while it is copied to a savepoint, or while another job starts from it.
+//
+// A request asks for a checkpoint outside of the periodic schedule, and is identified by its
+// trigger id. A stop is a request that ends the job with a last checkpoint. A stop with drain first
+// ends the sources, as if their input had ended. A savepoint gives way when it is aborted, to be
+// tried again later, because it has delayed other checkpoints for too long.
+//
+// The verification reads the files of the newest checkpoint to find damage, and a pass is one such
+// reading of all the files. A file is suspect if it may be damaged and must be verified before the
+// job may restart.
+//
+// A source may read its input in phases, such as the rows of a table and then its log. These have
+// nothing to do with the type Phase. A checkpoint closes a source's phase if it proves that all
+// earlier records have been processed.
 //
 // # Files
 //
@@ -90,8 +105,9 @@
 //   - I25: notifications may be lost or repeated.
 //   - I48: periodic checkpoints and requested ones, such as savepoints, never starve each other.
 //   - I52: while the newest checkpoint is known to be damaged, no intact checkpoint is deleted.
-//   - I53: while the newest checkpoint is known or suspected to be damaged, the job is not
-//     restarted, stopped or rescaled, because only its running subtasks have the state.
+//   - I53: while the newest checkpoint is known or suspected to be damaged, the running subtasks
+//     may have the only intact state. Failed checkpoints, stops and rescales therefore do not end
+//     these subtasks.
 //   - I58: a source that waits for earlier records, such as a database's log that waits for the
 //     table's rows, continues only when those records have been processed and committed.
 //

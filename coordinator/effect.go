@@ -26,10 +26,10 @@ type Trigger struct {
 	Roots   []job.Execution
 }
 
-// DeferTimers tells the subtasks that due timers must not delay the barrier of checkpoint ID for
-// long. The barrier itself can't carry this request: while a subtask fires timers, its back
-// pressure may keep the barrier from reaching it. If the message is lost, the barrier waits for the
-// timers.
+// DeferTimers tells the subtasks to leave due timers until after the barrier of checkpoint ID, if
+// firing them would delay that barrier for long. The barrier itself can't carry this request: a
+// subtask that fires timers causes back pressure, which may keep the barrier from reaching the
+// subtask. If the message is lost, the barrier waits for the timers.
 type DeferTimers struct {
 	ID stream.CheckpointID
 	To []job.Execution
@@ -72,8 +72,8 @@ type ReadPointer struct {
 // they prepared for checkpoints up to ID. If Terminal is set, the subtasks then report Committed
 // and finish.
 //
-// The message may be lost or repeated (I25). A lost notification does no harm, because the next one
-// covers all earlier checkpoints.
+// The message may be lost or repeated (I25). A later notification covers all earlier checkpoints,
+// and that of the terminal checkpoint is repeated until all subtasks have committed.
 type NotifyCompleted struct {
 	ID       stream.CheckpointID
 	Terminal bool
@@ -81,13 +81,14 @@ type NotifyCompleted struct {
 	// Oldest is the oldest checkpoint that the job may still be restored from.
 	Oldest stream.CheckpointID
 	// ClosesPhase marks a second notification for the same checkpoint, which asks for no commit. It
-	// says that the checkpoint has closed a phase and that all subtasks have committed it, so the
-	// waiting sources may continue. Released has the plan indexes of the operators that no longer make
-	// sources wait (job.SourceDependency).
+	// says that all records before the checkpoint's barrier have been processed, and that all subtasks
+	// have committed the checkpoint, so the sources that wait for this may continue (closing.go).
+	// Released has the plan indexes of the operators that now have the input that they needed first,
+	// so that other sources need no longer wait for them (job.SourceDependency).
 	ClosesPhase bool
 	Released    []int
-	// Paused has the plan indexes of the sources that must pause until a checkpoint has closed a
-	// phase.
+	// Paused has the plan indexes of the sources that must pause so that a join can emit its backlog
+	// of results. They pause until a checkpoint has closed a phase; see closing.go.
 	Paused []int
 }
 
@@ -109,8 +110,9 @@ type ListObjects struct{}
 // names. If Pointer is nil, the job starts from the snapshot given at submission, or without state.
 // Skipped lists newer checkpoints that are damaged; the JobMaster must log them.
 //
-// If Problem is set, the job must fail: it has checkpoints, but none is usable, or using one needs
-// the user's consent. The first line of Problem is a summary, and further lines are details.
+// If Problem is set, the job must fail: it has checkpoints, but either none is usable, or falling
+// back to an older one needs the user's consent. The first line of Problem is a summary, and
+// further lines are details.
 type RestoreFrom struct {
 	Pointer  *metapb.CheckpointPointer
 	Metadata *metapb.CheckpointMetadata
@@ -129,12 +131,13 @@ type FailJob struct{ Reason string }
 type CheckFolder struct {
 	Newest      stream.CheckpointID // the checkpoint that a restart would restore, or 0
 	Incarnation job.Incarnation
-	// Fail is set if too many checkpoints have failed. The job fails over with this reason, provided
-	// that the folder exists, so that the job can be restored.
+	// Fail is the reason for a failover if too many checkpoints have failed, and "" otherwise. The job
+	// fails over only if the folder exists, because it could not be restored otherwise.
 	Fail string
-	// Restart is set if the failed checkpoint had a request with CheckpointRequested.Restart. This
-	// refusal is sent if the job can be restored. Otherwise the request is queued again, because the
-	// refusal would make the job restart.
+	// Restart is a Refused response that is held back until the folder has been checked, or the zero
+	// value. It answers a request with CheckpointRequested.Restart that has got no checkpoint. The job
+	// restarts on that response, so the response is sent only if the job can be restored. Otherwise
+	// the request is queued again.
 	Restart Refused
 }
 
@@ -200,12 +203,13 @@ type VerifyFile struct {
 }
 
 // Repair tells subtasks that the sorted runs with these ids are damaged in the checkpoint storage,
-// so that their next snapshot writes those entries again.
+// so that their next snapshot writes the content of those runs again.
 //
 // A Repair without Runs asks each subtask that has all its state in memory to write all of it. The
-// coordinator sends that before a stop with a savepoint: the copy to the savepoint would find a
-// damaged older file only after the subtasks, which could have repaired it, are gone. It does the
-// same for a job that was adopted without a checkpoint (source.go).
+// coordinator sends such a Repair in two cases. The first is a stop with a savepoint. If the stop's
+// checkpoint listed a damaged older file, the copy to the savepoint would find the damage only
+// after the subtasks, which could have repaired it, have ended. The second is a job that a new
+// leader has adopted before its first checkpoint, whose source snapshot may be gone (source.go).
 type Repair struct {
 	Runs []string
 	To   []job.Execution

@@ -39,15 +39,17 @@ type TookOver struct {
 	Incarnation job.Incarnation
 	// Source tells whether the job still needs the snapshot that it was started from.
 	Source SourceState
-	// Last is the trigger id of a savepoint after which no further checkpoint may be triggered (see
-	// CheckpointRequested.Last), or "" if there is none.
+	// Last is the trigger id of a savepoint that was requested with CheckpointRequested.Last, or "" if
+	// there is none. No further checkpoint may be triggered after that savepoint.
 	Last string
-	// SubmittedAt is when the job was submitted, and Integrity is the persisted result of
-	// Coordinator.Integrity, or nil.
+	// SubmittedAt is when the job was submitted, which determines when its files are first verified.
+	// Integrity is the persisted state of that verification, as Coordinator.Integrity has returned it,
+	// or nil.
 	SubmittedAt time.Time
 	Integrity   *metapb.Integrity
-	// Ended is set if the job has already ended, so that JobEnded follows. An earlier leader may then
-	// have deleted files of the newest checkpoint, which must not be reported as damage.
+	// Ended is set if the job has already ended, in which case JobEnded follows. An earlier leader may
+	// then have deleted files of the newest checkpoint, and their absence must not be reported as
+	// damage.
 	Ended bool
 }
 
@@ -71,9 +73,10 @@ type Deployed struct {
 	NextStateID uint32
 	// Restored is the checkpoint that the executions start from, or 0 if there is none.
 	Restored stream.CheckpointID
-	// Diagnosing is set while the JobMaster looks for the cause of repeated failures. The first
-	// checkpoint is then not taken early. An early checkpoint could complete before the job reaches
-	// the failing record, and would be mistaken for progress.
+	// Diagnosing is set while the JobMaster looks for the cause of repeated failures. Normally the
+	// first checkpoint after a restart comes early, without waiting for a whole interval; with
+	// Diagnosing it does not. An early checkpoint could complete before the job reaches the failing
+	// record, and would be mistaken for progress.
 	Diagnosing bool
 }
 
@@ -133,17 +136,19 @@ type Tick struct{}
 type CheckpointRequested struct {
 	TriggerID string
 	Kind      stream.BarrierKind
-	// Drain makes a stop end the sources first. The response is then the terminal checkpoint.
+	// Drain makes a stop first end the sources, as if their input had ended. The response then names
+	// the terminal checkpoint that follows.
 	Drain bool
-	// Last suspends all further checkpoints from this savepoint until Unpinned; see
-	// Coordinator.paused.
+	// Last says that this savepoint is to be the job's last snapshot, as for a cancel with a
+	// savepoint. Once the savepoint has been triggered, no further checkpoint is triggered until it
+	// fails or Unpinned arrives; see Coordinator.paused.
 	Last bool
 	// Restart says that the job restarts after the response, as for a rescale. The response therefore
 	// waits while the newest checkpoint can't be restored (I53).
 	Restart bool
 	// Once makes the coordinator refuse the request if its checkpoint expires, instead of trying
-	// again. It is for requests that no client would withdraw, which would otherwise be retried for
-	// ever.
+	// again. It is meant for requests that have no client who could withdraw them. Without Once, such
+	// a request could be retried for ever.
 	Once bool
 	// Verify asks the coordinator to read and check all files of the newest checkpoint. A new
 	// checkpoint is taken only if the job has none. The response names the newest checkpoint once the
@@ -152,8 +157,8 @@ type CheckpointRequested struct {
 	// Copied says that the checkpoint of this stop will be copied to a savepoint. Subtasks then write
 	// their whole state if it is in memory, so that a damaged older file can't fail the copy.
 	Copied bool
-	// LeaveTimers says that this stop need not wait for due timers, because the job that continues
-	// from it fires them; see DeferTimers.
+	// LeaveTimers says that the barrier of this stop need not wait for due timers to fire. The job
+	// that is started from the stop's snapshot fires those timers instead; see DeferTimers.
 	LeaveTimers bool
 }
 
@@ -168,7 +173,9 @@ type Withdrawn struct{ TriggerID, Reason string }
 type Unpinned struct {
 	ID        stream.CheckpointID
 	TriggerID string
-	Keep      bool // no savepoint was written, so keep the checkpoints when the job ends
+	// Keep says that no savepoint was written. The newest checkpoint is then kept when the job ends,
+	// regardless of Retention.
+	Keep bool
 }
 
 // PinRequested asks to keep a checkpoint because another job is about to start from it. The
@@ -185,13 +192,13 @@ type JobEnded struct {
 	State string // FINISHED, FAILED or CANCELED
 	// Discard deletes the checkpoints regardless of Retention, because no job may start from them.
 	Discard bool
-	// Retain keeps the newest checkpoint regardless of Retention, because an upgrade continues from
-	// it.
+	// Retain keeps the newest checkpoint regardless of Retention, because an upgrade starts the next
+	// job from that checkpoint.
 	Retain bool
 }
 
-// Stop ends the coordinator without cleaning up: this process no longer leads, or
-// is shutting down.
+// Stop ends the coordinator without cleaning up, because this process no longer leads or is
+// shutting down. It does not stop the job; for that, see CheckpointRequested.
 type Stop struct{}
 
 // ---- from the subtasks ----
@@ -212,11 +219,12 @@ type Acked struct {
 	// Unverified reports that the ack lists restored state files that have not been read since the
 	// restore, and so may be damaged.
 	Unverified bool
-	// Unrepaired is set if the ack still lists a run that Repair has named. It says why the subtask
-	// could not write that run again.
+	// Unrepaired says why the subtask could not write a damaged run again that a Repair has named, so
+	// that the ack still lists that run. It is "" if the ack lists no such run.
 	Unrepaired string
-	// Passed identifies a suspected poison record that this source has read before the barrier, or is
-	// "". If the checkpoint completes, the job has processed that record without failing.
+	// Passed identifies a record that is suspected of making the job fail (a poison record), if the
+	// subtask is a source that has read that record before the barrier. Otherwise Passed is "". If the
+	// checkpoint completes, the job has processed that record without failing.
 	Passed string
 	// Backlog reports that the subtask's first operator is a join that has not yet emitted all results
 	// of the records before the barrier; see closing.go.
@@ -227,7 +235,7 @@ type Acked struct {
 type Timings struct {
 	StartDelay, Alignment, Sync, Async, LongestStall int64
 	Unaligned                                        bool   // the barrier overtook records, here or upstream
-	ProcessedBytes                                   uint64 // bytes processed between the first barrier and the last
+	ProcessedBytes                                   uint64 // bytes processed during the alignment of the barrier
 }
 
 // Declined reports that a subtask can't take part in checkpoint ID. Suspects names the files that
@@ -310,8 +318,9 @@ type FileVerified struct {
 	Problem string
 }
 
-// ReadFailed reports that some reader of snapshots, such as the copy of a savepoint, has failed to
-// read a file. It has an effect only if Suspects names a run or a file of the newest checkpoint.
+// ReadFailed reports that some reader of snapshots has failed to read a file, for example while
+// copying a checkpoint to a savepoint. If Suspects names a run or a file of the newest checkpoint,
+// the coordinator verifies those files. Otherwise the event has no effect.
 type ReadFailed struct{ Suspects *metapb.Suspects }
 
 // SourceFound reports that the snapshot that the job was started from is readable and has all its

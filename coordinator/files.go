@@ -15,11 +15,12 @@ type StoredFile struct {
 	Parts    []FilePart
 }
 
-// FilePart is a range of a StoredFile that has a digest. Packs and files of in-flight records have
-// several.
+// FilePart is a byte range of a StoredFile, together with the digest of that range. Two kinds of
+// files have several parts: packs, which concatenate small state files of several subtasks, and
+// files of in-flight records.
 type FilePart struct {
-	// Run is the id of the sorted run that the part belongs to. If it is "", the part has other data,
-	// and Digest is a SHA-256.
+	// Run is the id of the sorted run that the part belongs to. Run is "" if the part belongs to no
+	// sorted run, and Digest is then a SHA-256.
 	Run          string
 	Offset, Size uint64
 	FileSize     uint64 // size of the whole object; 0 if it is not known

@@ -8,8 +8,10 @@ import (
 
 // A checkpoint folder on a file system disappears if it is unmounted, moved or deleted. Checkpoints
 // then fail, and too many failures would normally restart the job. That restart would end the
-// subtasks that have the only state, and find nothing to restore (I53). So the coordinator checks
-// the folder after each failed checkpoint, and fails or rescales the job only if the folder exists.
+// subtasks, which have the only copy of the state, and would find nothing to restore (I53). So the
+// coordinator checks the folder after each failure that counts against Config.TolerableFailures,
+// and after the checkpoint for a rescale has failed. It fails or rescales the job only if the
+// folder exists.
 
 // checkFolder asks whether the checkpoint folder exists, after a checkpoint has failed. An object
 // store has no folder that could disappear, so for such a store the check succeeds immediately.
@@ -28,10 +30,12 @@ func (c *Coordinator) newestID() stream.CheckpointID {
 func (c *Coordinator) folderChecked(now time.Time, e FolderChecked, effects []Effect) []Effect {
 	switch {
 	case c.phase >= PhaseFinished, e.Incarnation != c.incarnation, e.Newest != c.newestID():
-		// The job has ended, restarted or completed a checkpoint since the failure.
+		// The result is outdated: the job has ended, restarted or completed a checkpoint since the check
+		// was requested.
 	case c.folderMissing && e.NewestMissing:
-		// The folder exists again, but lacks the newest checkpoint, so the job must still not restart.
-		// The next checkpoint that completes begins the repair (folderIsBack).
+		// The folder was missing earlier. Even if it exists again, it lacks the newest checkpoint, so the
+		// job must still not restart. The next checkpoint that completes begins the repair (see
+		// folderIsBack).
 	case e.Missing:
 		c.folderMissing = true
 		effects = append(effects, Verdict{Kind: FolderMissing})
@@ -62,7 +66,7 @@ func (c *Coordinator) folderIsBack(now time.Time) {
 func (c *Coordinator) FolderMissing() bool { return c.folderMissing }
 
 // Unrestorable reports whether the snapshot that a restart would restore is known or suspected to
-// lack files, so that the job must not be rescaled.
+// have damaged or missing files. The job must then not be rescaled.
 func (c *Coordinator) Unrestorable() bool {
 	return c.Damaged() || c.Suspected() || c.folderMissing || c.sourceAtRisk()
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// Info is one entry of the checkpoint history: logs, metrics, REST and tests read
-// the same values.
+// Info is one entry of the checkpoint history. The log, the metrics, the REST API and tests all
+// take their values from these entries.
 type Info interface {
 	// String returns one line for the log.
 	String() string
@@ -36,7 +36,7 @@ type CheckpointCompletedInfo struct {
 	NewBytes      uint64 // bytes written for this checkpoint
 	StateBytes    uint64 // total size of its keyed state, operator state and in-flight records
 	MetadataBytes uint64
-	Passed        string // see Acked.Passed
+	Passed        string // a suspected poison record that the job has processed, or ""
 	// Each of these is the maximum over all subtasks.
 	StartDelay, Alignment, Sync, Async, LongestStall time.Duration
 	Parts                                            []PartInfo

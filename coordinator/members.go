@@ -70,14 +70,16 @@ func (c *Coordinator) newestUsable() *Completed {
 	return nil
 }
 
-// adopted makes attempts that have kept running the current attempts of their subtasks, and repeats
-// the two messages that they may have missed while they had no leader.
+// adopted makes attempts that have kept running the current attempts of their subtasks. It also
+// repeats two messages that these attempts may have missed while they had no leader: Abort and
+// NotifyCompleted.
 //
-// The Abort covers all ids that may have been triggered and can no longer complete. Without it, a
-// subtask that has acked a stop barrier would stay stopped until the next barrier, and a job may
-// have no periodic checkpoints. NotifyCompleted names the newest completed checkpoint, because the
-// old leader may have died between its transaction and its notification, and sinks would then not
-// commit before the next checkpoint.
+// The Abort covers all checkpoint ids that may have been triggered and can no longer complete.
+// Without the Abort, a subtask that has acked a stop barrier would stay stopped until the next
+// barrier, which may never come in a job without periodic checkpoints. NotifyCompleted names the
+// newest completed checkpoint, because the old leader may have died after writing that checkpoint's
+// pointer and before notifying the subtasks. Sinks would then not commit before the next
+// checkpoint.
 func (c *Coordinator) adopted(now time.Time, e Adopted, effects []Effect) []Effect {
 	if c.phase >= PhaseFinished {
 		return effects
@@ -131,7 +133,8 @@ func (c *Coordinator) assign(
 	}
 	if !slices.EqualFunc(old, c.members, func(a, b member) bool { return a.execution.Subtask == b.execution.Subtask }) {
 		// The job was rescaled, so the sinks' uncommitted transactions have moved to other subtasks. What
-		// a subtask with the same index has committed says nothing about them.
+		// the previous subtask with the same index has committed says nothing about the transactions that
+		// a subtask has now.
 		for i := range c.members {
 			c.members[i].committed, c.members[i].restored = 0, 0
 		}

@@ -62,7 +62,8 @@ func (c *Coordinator) metadataOf(p *checkpoint) *metapb.CheckpointMetadata {
 // NewestMetadata returns the _metadata of the newest completed checkpoint that is readable, or nil.
 func (c *Coordinator) NewestMetadata() *metapb.CheckpointMetadata { return c.Newest().Metadata }
 
-// Newest returns the checkpoint of NewestMetadata, or the zero value.
+// Newest returns the newest completed checkpoint whose _metadata is readable, or the zero value if
+// there is none.
 func (c *Coordinator) Newest() Completed {
 	if d := c.newestUsable(); d != nil {
 		return *d
@@ -70,9 +71,10 @@ func (c *Coordinator) Newest() Completed {
 	return Completed{}
 }
 
-// markCurrentSchemas records in sub which schema op currently writes for each of its states.
-// Programs of earlier releases don't report that in their acks, so the schemas are taken from the
-// plan.
+// markCurrentSchemas marks, for each state of the operator op, the schema in which the operator
+// currently writes that state. It sets the marks in the snapshot sub. Programs that were built with
+// earlier releases of Weir don't report the current schemas in their acks, so these are taken from
+// the plan.
 func (c *Coordinator) markCurrentSchemas(op *metapb.Operator, sub *metapb.SubtaskSnapshot) {
 	if len(sub.Schemas) < 2 {
 		return
@@ -87,8 +89,8 @@ func (c *Coordinator) markCurrentSchemas(op *metapb.Operator, sub *metapb.Subtas
 	}
 }
 
-// snapshotOf returns the state of operator uid in the ack; an ack may leave out an operator without
-// state.
+// snapshotOf returns the state of operator uid in the subtask's ack. An ack may leave out an
+// operator without state, and the result is then an empty snapshot.
 func (t *part) snapshotOf(uid string, parallelism int) *metapb.SubtaskSnapshot {
 	r := stream.RangeOf(t.execution.Subtask.Index, parallelism)
 	for _, op := range t.operators {

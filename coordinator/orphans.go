@@ -16,10 +16,10 @@ import (
 // sweep. It sweeps after each deployment, once the replaced attempts have had time to stop, and
 // again when the job has ended.
 //
-// An object is an orphan if it is not in the registry and its name belongs to a dead attempt, or to
-// a checkpoint that is neither complete nor in progress. Deleting it is safe, because no subtask
-// can newly list an object of a dead attempt: live attempts list only objects that they restored,
-// which are in the registry, and objects that they wrote themselves.
+// An object is an orphan if two conditions hold: it is not in the registry, and its name shows that
+// it belongs to a dead attempt, or to a checkpoint that is neither complete nor in progress.
+// Deleting such an object is safe, because no later ack can list it. Live attempts list only
+// objects that they restored, which are in the registry, and objects that they wrote themselves.
 
 // sweepState is the state of the search for orphans.
 //
@@ -34,8 +34,9 @@ const (
 	sweepListing
 )
 
-// planSweep schedules a search for orphans, to start after the delay Config.OrphansAfter. It does
-// not postpone an earlier search, because a job that keeps restarting would then never have one.
+// planSweep schedules a search for orphans, to start after the delay Config.OrphansAfter. A search
+// that is already scheduled is not postponed, because a job that keeps restarting would otherwise
+// never be searched.
 func (c *Coordinator) planSweep(now time.Time) {
 	c.quietAt = now.Add(c.config.OrphansAfter)
 	if c.sweep == sweepIdle {
@@ -67,7 +68,8 @@ func (c *Coordinator) objectsListed(now time.Time, e ObjectsListed, effects []Ef
 		c.sweep, c.sweepAt = sweepWaiting, c.quietAt
 	}
 	if slices.ContainsFunc(c.completed, func(d Completed) bool { return d.Metadata == nil }) {
-		// Delete nothing: a damaged checkpoint may list any object, and may yet be repaired.
+		// Delete nothing. The _metadata of a damaged checkpoint is not known, so it may list any object,
+		// and that checkpoint may yet be repaired.
 		return effects
 	}
 	var orphans []string
@@ -89,8 +91,10 @@ func (c *Coordinator) objectsListed(now time.Time, e ObjectsListed, effects []Ef
 // writtenBy extracts the attempt from the name of an object in shared/.
 var writtenBy = regexp.MustCompile(`(?:^|[-/.])(e[0-9]+\.n[0-9]+)(?:[-/.]|$)`)
 
-// orphan reports whether the object with this name may be deleted. A name that the job did not make
-// is never an orphan, because the file may belong to somebody else (I26).
+// orphan reports whether the object with this name may be deleted. An object whose name does not
+// follow the job's naming scheme is never an orphan, because it may belong to somebody else (I26).
+// Neither is an object of a checkpoint id that this leader has not used yet, because a later leader
+// may have written it.
 func (c *Coordinator) orphan(name string) bool {
 	if c.registry.objects[name] != nil {
 		return false

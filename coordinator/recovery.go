@@ -23,7 +23,9 @@ func (c *Coordinator) markDamaged(effects []Effect) []Effect {
 			d := &c.completed[i]
 			if id := stream.CheckpointID(d.Pointer.CheckpointId); d.Metadata != nil &&
 				(id == bad.ID || bad.listedBy(d.Metadata)) {
-				if d.Pointer.Terminal { // running sinks may still commit it, and the job then needs its named results
+				// Sinks that are still running may yet commit the terminal checkpoint. The job then finishes,
+				// and needs the named results (like Flink's accumulators) in this _metadata.
+				if d.Pointer.Terminal {
 					c.terminal = d.Metadata
 				}
 				d.Metadata, d.Problem = nil, bad.Reason
@@ -53,8 +55,9 @@ func (d Damage) listedBy(m *metapb.CheckpointMetadata) bool {
 }
 
 // resolveRestore responds to a pending RestoreRequested with the newest usable checkpoint. It waits
-// while a checkpoint is being committed to the HA store. If it chose an older one meanwhile, the
-// job would replay records whose results sinks are about to commit (I5).
+// while the pointer of a checkpoint is being committed to the HA store. That checkpoint may
+// complete, and sinks then commit its results. A job that had restored an older checkpoint
+// meanwhile would produce those results again (I5).
 func (c *Coordinator) resolveRestore(effects []Effect) []Effect {
 	if c.phase >= PhaseFinished {
 		return effects // the job has ended, and its checkpoints may be deleted

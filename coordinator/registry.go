@@ -14,18 +14,20 @@ import (
 //
 // A checkpoint lists an object either as a file of a sorted run or in StillReads. An object is
 // deleted when no retained, pending or pinned checkpoint lists it, and one of the following holds:
-//   - The attempt that wrote the object has since completed a checkpoint without it. A subtask
-//     never lists a sorted run again after dropping it, so the deletion needs no fence.
+//   - The attempt that wrote the object has acked a later checkpoint without listing the object,
+//     and that checkpoint has completed. A subtask never lists a sorted run again after dropping
+//     it, so the deletion is safe without fencing the attempt.
 //   - That attempt is dead, because a fenced transaction has replaced it.
 //
 // The objects of the snapshot that the job was started from are not in the registry and are never
-// deleted here. Package retention decides about them. It also pins the checkpoints of this job that
-// other jobs need, which keeps their objects.
+// deleted here. Package jobmanager/retention decides when they are deleted. That package also pins
+// the checkpoints of this job that other jobs need, so that the objects of those checkpoints are
+// kept.
 //
-// A reference count of zero is not enough, because checkpoints are incremental. Suppose that a
-// subtask uploads a run for checkpoint 7, and that 7 is aborted. No checkpoint lists the run now,
-// but the subtask lists it again in its ack of 8. If the run had been deleted in between,
-// checkpoint 8 could not be restored.
+// A reference count of zero is not enough to delete an object, because checkpoints are incremental.
+// Suppose that a subtask uploads a run for checkpoint 7, and that checkpoint 7 is aborted. No
+// checkpoint lists the run now, but the subtask lists it again in its ack of checkpoint 8. If the
+// run had been deleted in between, checkpoint 8 could not be restored.
 type registry struct {
 	objects   map[string]*object
 	snapshots map[stream.CheckpointID]map[string]bool // the object names that each checkpoint lists
@@ -34,15 +36,16 @@ type registry struct {
 type objectState uint8
 
 const (
-	listed   objectState = iota // the attempt may list the object again in a later ack
+	listed   objectState = iota // the attempt that wrote the object may list it in a later ack
 	released                    // the attempt that wrote it has completed a checkpoint without it
 	deleting                    // DeleteObjects is in progress
 )
 
 type object struct {
-	attempt  string              // the attempt that wrote the object
-	firstAck stream.CheckpointID // checkpoint of the first ack to this leader that lists the object
-	refs     int                 // number of checkpoints that list it
+	attempt string // the attempt that wrote the object
+	// firstAck is the id of the checkpoint in whose ack or _metadata this leader first saw the object.
+	firstAck stream.CheckpointID
+	refs     int // number of checkpoints that list it
 	state    objectState
 }
 
@@ -75,8 +78,9 @@ func (r *registry) addUnreferenced(
 	r.register(nil, id, operators, stillReads, attempt)
 }
 
-// register adds the objects that operators and stillReads name to the registry. Unless the set
-// snapshot is nil, it also adds them to that set and counts the references.
+// register adds to the registry the objects that the parameters operators and stillReads name. The
+// parameter snapshot is the set of objects that checkpoint id lists. Unless that set is nil,
+// register also adds the objects to it and counts the references.
 func (r *registry) register(
 	snapshot map[string]bool, id stream.CheckpointID, operators []*metapb.OperatorSnapshot, stillReads []string,
 	attempt string,
@@ -126,9 +130,12 @@ func (r *registry) register(
 	return gone
 }
 
-// complete is called when checkpoint id has completed. It releases each object that was acked for
-// an earlier checkpoint and is missing from this one, provided that the attempt that wrote the
-// object took part in this checkpoint.
+// complete is called when checkpoint id has completed. It moves objects to the state released, in
+// which they are deleted as soon as no checkpoint refers to them. An object is released if an ack
+// for an earlier checkpoint has listed it, checkpoint id does not list it, and the attempt that
+// wrote it took part in checkpoint id. The first condition matters for concurrent checkpoints: an
+// object that was first acked for checkpoint 8 is missing from checkpoint 7 only because it is
+// newer.
 func (r *registry) complete(id stream.CheckpointID, attempts map[string]bool) {
 	snapshot := r.snapshots[id]
 	for name, o := range r.objects { // the order does not matter

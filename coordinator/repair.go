@@ -13,22 +13,25 @@ import (
 // When the verification finds a damaged file, the coordinator triggers a checkpoint without delay.
 // Before each trigger it tells the subtasks which runs they must write again. A file counts as
 // repaired when the newest checkpoint no longer lists it. A damaged _metadata or file of in-flight
-// records is repaired by any checkpoint, because each checkpoint writes its own.
+// records is repaired by any checkpoint, because each checkpoint writes these files itself.
 //
-// Until the repair, the running subtasks have the only good state (I53). Checkpoints continue, so
-// that sinks commit, but they subsume no intact checkpoint (I52). Nothing restarts or stops the
-// job: failed checkpoints do not fail it, a stop is refused or withdrawn, and a rescale waits. The
-// same holds for damage that the job can't repair, because somebody may still restore the file from
-// a backup. A cancel and a stop with drain remain possible.
+// Until the repair, the running subtasks have the only intact copy of the state (I53). Checkpoints
+// continue, so that sinks commit, but they subsume no intact checkpoint (I52). The coordinator does
+// not end those subtasks: failed checkpoints do not fail the job, a stop is refused or withdrawn,
+// and a rescale waits. (If only a _metadata is damaged, only the rescale is held back; see
+// stateDamaged.) The job is also protected in this way if it can't repair the damage, because
+// somebody may still restore the file from a backup. A cancel and a stop with drain remain
+// possible, and a subtask that fails still causes a restart.
 
 const (
 	// repairTries is the number of checkpoints that may fail, or that may complete and still list a
 	// damaged file, before the coordinator reports that the repair has not worked. One try is not
 	// enough, because its barrier may reach a subtask before the Repair message does.
 	repairTries = 2
-	// maxRelapses is how often a pass may find newly written files damaged before each further repair
-	// waits for repairPause. A repair may write all state, so a storage that keeps corrupting files
-	// would otherwise keep the job busy with repairs.
+	// maxRelapses is the number of relapses in one verification pass from which on each repair first
+	// waits for the duration repairPause. A relapse is damage in a file that was written during the
+	// pass. A repair may write all state, so a storage that keeps corrupting files would otherwise
+	// keep the job busy with repairs.
 	maxRelapses = 3
 	repairPause = 10 * time.Minute
 )
@@ -42,20 +45,23 @@ func (c *Coordinator) StateAtRisk() bool {
 	return c.stateDamaged() || c.Suspected() || c.sourceAtRisk()
 }
 
-// stateDamaged is like Damaged, but ignores a damaged _metadata. A restart under this leader does
-// not read that file, because the coordinator has its content in memory.
+// stateDamaged is like Damaged, but ignores a damaged _metadata. The coordinator has the content of
+// that file in memory, and a restart under this leader normally sends it to the workers. Only a
+// worker with much inline state reads the file itself (restore/delivery.go).
 func (c *Coordinator) stateDamaged() bool {
 	return slices.ContainsFunc(c.verification.state.Damaged, func(d *metapb.DamagedFile) bool { return d.Operator != "" })
 }
 
-// Repairing reports whether a repair is in progress that a restart would make impossible. It is
-// false while subtasks are down. A job that keeps failing takes no checkpoint, so the caller would
-// wait for ever.
+// Repairing reports whether the job's state is at risk (StateAtRisk) and the running subtasks are
+// still expected to save it. A restart would make that impossible, so callers postpone restarts
+// while the result is true. The result is false while any subtask is not running: a job that keeps
+// failing takes no checkpoint, so the caller would wait for ever.
 func (c *Coordinator) Repairing() bool {
 	return c.StateAtRisk() && c.verification.state.Unrepaired == "" && c.allRunning()
 }
 
-// damageFound records a damaged file of the newest checkpoint, unless it is known.
+// damageFound records that a file of the newest checkpoint is damaged, and schedules the repair. It
+// does nothing if the damage of that file is already known.
 func (c *Coordinator) damageFound(now time.Time, e FileVerified, operator string, effects []Effect) []Effect {
 	v := &c.verification
 	if slices.ContainsFunc(v.state.Damaged, func(d *metapb.DamagedFile) bool { return d.Path == e.Path }) {
@@ -91,8 +97,9 @@ func (v *verification) alert(reason string, effects []Effect) []Effect {
 	return append(effects, Verdict{Kind: NotRepaired})
 }
 
-// repairFailed counts the failed checkpoint p, if p should have repaired the damage. After
-// repairTries failures it reports the problem, but the coordinator keeps trying.
+// repairFailed counts the failure of checkpoint p as a failed repair, if p should have repaired the
+// damage. After repairTries such failures it reports that the damage is not repaired, but the
+// coordinator keeps trying.
 func (v *verification) repairFailed(p *checkpoint, cause Cause, reason string, effects []Effect) []Effect {
 	if v.repairFrom == 0 || p.id < v.repairFrom || !cause.counts() {
 		return effects
@@ -103,7 +110,8 @@ func (v *verification) repairFailed(p *checkpoint, cause Cause, reason string, e
 	return v.alert(fmt.Sprintf("its checkpoints fail (%v: %s)", cause, reason), effects)
 }
 
-// repairDue reports whether no checkpoint has been triggered yet that can repair the known damage.
+// repairDue reports whether a checkpoint must be triggered to repair the known damage, because no
+// checkpoint that can repair it has been triggered yet.
 func (c *Coordinator) repairDue() bool { return c.next <= c.verification.repairFrom }
 
 // requestRepair emits Repair for the runs in damaged files. It precedes every trigger, because a
@@ -124,8 +132,9 @@ func (c *Coordinator) requestRepair(to []job.Execution, effects []Effect) []Effe
 	return append(effects, Repair{slices.Compact(runs), to})
 }
 
-// followNewest switches the pass to the newest checkpoint. The files that this checkpoint no longer
-// lists stop being suspect or unreadable, and damaged ones count as repaired.
+// followNewest makes the verification pass continue with the files of the newest checkpoint. A file
+// that this checkpoint no longer lists stops being suspect or unreadable, and counts as repaired if
+// it was damaged.
 func (c *Coordinator) followNewest(now time.Time, effects []Effect) []Effect {
 	v, d := &c.verification, c.newestUsable()
 	if v.state.BeganAtMs == 0 || d == nil || d.Pointer.CheckpointId == v.newest {
@@ -158,7 +167,9 @@ func (v *verification) repaired(now time.Time, by uint64, is func(*metapb.Damage
 	s.RepairedFiles += uint64(len(files))
 	s.Repaired = slices.Concat(files, s.Repaired)
 	s.Repaired = s.Repaired[:min(len(s.Repaired), maxListed)]
-	v.rounds = min(v.rounds, 1) // the pass must read what has replaced the files
+	// The pass must still read the files that have replaced the damaged ones, so it gets further
+	// rounds.
+	v.rounds = min(v.rounds, 1)
 	return append(effects, Verdict{Repaired, files})
 }
 
@@ -189,8 +200,8 @@ func (c *Coordinator) checkRepair(now time.Time, p *checkpoint, effects []Effect
 const NotAsked = "its program was built with a release of Weir that does not repair files"
 
 // forgetVerification discards the results of the verification. It is called when the job falls back
-// to an older checkpoint, which lists other files. The next pass is due at the time of a job's
-// first pass, which has usually passed.
+// to an older checkpoint, which lists other files. The next pass is then due at firstAt, the time
+// of the job's first pass. That time is usually in the past, so the pass begins immediately.
 func (c *Coordinator) forgetVerification() {
 	v := &c.verification
 	*v = verification{

@@ -17,8 +17,9 @@ import (
 //	  │ gave way,      │
 //	  └── expired ─────┘
 //
-// One checkpoint satisfies several requests if their kinds allow it. See attempts.go for their
-// order.
+// One checkpoint satisfies several requests if their kinds allow it. A stop, or a request with
+// CheckpointRequested.Once, is refused when its checkpoint expires. See attempts.go for the order
+// in which requests are served.
 type request struct {
 	trigger string
 	kind    stream.BarrierKind
@@ -27,7 +28,7 @@ type request struct {
 	once    bool // refuse the request if its checkpoint expires
 	verify  bool // verify the checkpoint's files before the response
 	copied  bool // the stop's checkpoint will be copied to a savepoint
-	leaves  bool // the stop leaves due timers to the job that continues from it
+	leaves  bool // the stop need not wait for due timers; the next job fires them
 	retryState
 }
 
@@ -46,8 +47,10 @@ const lastTaken = "the job has taken its last checkpoint"
 func (c *Coordinator) checkpointRequested(now time.Time, e CheckpointRequested, effects []Effect) []Effect {
 	switch {
 	case c.phase == PhaseCommitting && e.Restart:
-		// After a refusal the job restarts from its newest checkpoint, so the refusal is sent only if
-		// that can be restored (I53). Otherwise the request stays queued until the job has ended.
+		// The job has taken its terminal checkpoint, so the request must be refused. But a request with
+		// Restart makes the job restart from its newest checkpoint even if the response is Refused. The
+		// request is therefore refused only if the newest checkpoint can be restored (I53). Otherwise it
+		// stays queued until the job has ended.
 		if !c.Unrestorable() {
 			return c.checkFolder(now, CheckFolder{Restart: Refused{e.TriggerID, lastTaken}}, effects)
 		}
@@ -65,7 +68,8 @@ func (c *Coordinator) checkpointRequested(now time.Time, e CheckpointRequested, 
 		c.verifyNow(now, e.TriggerID)
 		return effects
 	case e.Kind == stream.StopBarrier && c.Suspected():
-		// The stop waits until all suspect files are verified, so unreadable ones are tried again now.
+		// The stop must wait until all suspect files are verified. To shorten that wait, the files that
+		// could not be read are read again now.
 		c.verification.againAt = now
 	}
 	if e.Last {
@@ -78,13 +82,13 @@ func (c *Coordinator) checkpointRequested(now time.Time, e CheckpointRequested, 
 	return c.deferTimers(effects)
 }
 
-// paused reports whether new checkpoints are suspended. This is the case while a
-// cancel-with-savepoint is taking or copying its savepoint. Otherwise sinks would commit results
-// with a later checkpoint, and a job started from the savepoint would commit them again.
+// paused reports whether new checkpoints are suspended. They are suspended while a
+// cancel-with-savepoint is taking or copying its savepoint. If a later checkpoint completed, sinks
+// would commit its results, and a job started from the savepoint would commit those results again.
 //
-// A stop with drain also suspends all checkpoints but the terminal one. Otherwise a restart could
-// restore a checkpoint that has the end-of-time watermark, and the records that the sources then
-// read would be dropped as late.
+// A stop with drain also suspends all checkpoints but the terminal one. Drained sources emit the
+// end-of-time watermark. If a restart restored a checkpoint that has this watermark, the records
+// that the sources then read would be dropped as late.
 func (c *Coordinator) paused() bool {
 	if c.drains() {
 		return true
@@ -150,10 +154,12 @@ func (c *Coordinator) nextRequests() (stream.BarrierKind, []request) {
 	return kind, taken
 }
 
-// waits reports whether r must stay queued, whichever kind of checkpoint comes next. A drain needs
-// the terminal checkpoint. A rescale or a stop would end subtasks that may have the only good state
-// (I53). A savepoint or a stop of an adopted job would list files of the source snapshot, which may
-// be gone (source.go).
+// waits reports whether r must stay queued, whichever kind of checkpoint comes next. There are
+// three cases. A stop with drain waits for the terminal checkpoint. A rescale waits while the job
+// may not be restorable, and a stop waits while files are suspect, because both would end subtasks
+// that may have the only intact state (I53). A savepoint or a stop waits if a new leader has
+// adopted the job before its first checkpoint, because it would list files of the source snapshot,
+// which may be gone (source.go).
 func (c *Coordinator) waits(r request) bool {
 	return r.drain || r.restart && c.Unrestorable() || r.stops() && c.Suspected() || r.pins() && c.adoptedWithoutCheckpoint()
 }
@@ -191,8 +197,10 @@ func (c *Coordinator) retryOrReject(now time.Time, p *checkpoint, cause Cause, r
 	return effects
 }
 
-// withdrawn refuses a request that its client has withdrawn, unless that is too late. It also
-// aborts the request's savepoint or stop, if no other request needs that checkpoint.
+// withdrawn ends a request that its client has withdrawn, and responds with Refused. It does
+// nothing for a stop with drain, or if the request's checkpoint can no longer be aborted. If a
+// savepoint or a stop is in progress for the request, withdrawn also aborts that checkpoint,
+// provided that it is the oldest in progress and that no other request of its kind needs it.
 func (c *Coordinator) withdrawn(now time.Time, e Withdrawn, effects []Effect) []Effect {
 	r, p := c.findRequest(e.TriggerID)
 	is := func(o request) bool { return o == r }
@@ -213,7 +221,7 @@ func (c *Coordinator) withdrawn(now time.Time, e Withdrawn, effects []Effect) []
 	return append(effects, Refused(e))
 }
 
-// withdrawStops withdraws every pending stop.
+// withdrawStops withdraws every stop without drain that is queued or can still be aborted.
 func (c *Coordinator) withdrawStops(now time.Time, reason string, effects []Effect) []Effect {
 	all := slices.Clone(c.requests)
 	for _, p := range c.open {

@@ -13,9 +13,10 @@ import (
 //	no-claim  the job must not depend on the snapshot; checkpoints are full until one does not
 //	shared    checkpoints may refer to the snapshot
 //
-// The state becomes none, and SourceReleased is emitted, when the job needs no file of the snapshot
-// any more. No retained checkpoint may list such a file, whether of keyed state or task-owned, and
-// no subtask may still read one.
+// The state becomes SourceNone, and SourceReleased is emitted, when the job needs no file of the
+// snapshot any more. That requires that no subtask still reads such a file, and that no retained
+// checkpoint lists one, either as keyed state or as a file that an operator manages itself
+// (metapb.OwnedFile).
 type SourceState uint8
 
 // The states of the source snapshot.
@@ -31,8 +32,9 @@ const (
 //
 // The coordinator therefore takes a checkpoint without delay, even if the job has no periodic ones.
 // That checkpoint is full, because an incremental one would list the files of the source snapshot.
-// The subtasks are asked to write it from memory, because a merge would read those files.
-// Savepoints and stops wait for it, since their own checkpoints are incremental.
+// The subtasks are asked to write their state from memory, because building the checkpoint by
+// merging existing runs would read those files. Savepoints and stops wait until that checkpoint has
+// completed, since their own checkpoints are incremental.
 
 // adoptedWithoutCheckpoint reports whether the job has no checkpoint, and has subtasks that an
 // earlier leader has started from the source snapshot.
@@ -44,15 +46,16 @@ func (c *Coordinator) adoptedWithoutCheckpoint() bool {
 // yet confirmed that the snapshot exists (I53).
 func (c *Coordinator) sourceAtRisk() bool { return c.adoptedWithoutCheckpoint() && !c.sourceFound }
 
-// firstCheckpointScheduled reports whether the first checkpoint of a job that was adopted without
-// one will be triggered at triggerAt.
+// firstCheckpointScheduled reports whether a checkpoint will be triggered at c.triggerAt because a
+// new leader has adopted the job before its first checkpoint.
 func (c *Coordinator) firstCheckpointScheduled() bool {
 	return c.adoptedWithoutCheckpoint() && len(c.open) == 0 && c.canTrigger()
 }
 
-// releaseSource emits SourceReleased if no retained checkpoint refers any more to the snapshot that
-// the job was started from. It also waits until the pointers of subsumed checkpoints are deleted. A
-// new leader could still fall back to one of those, and it may list files of the snapshot.
+// releaseSource emits SourceReleased once no retained checkpoint refers to the snapshot that the
+// job was started from. It also waits until the pointers of subsumed checkpoints are deleted,
+// because a new leader could still fall back to a subsumed checkpoint, which may list files of the
+// snapshot.
 func (c *Coordinator) releaseSource(effects []Effect) []Effect {
 	if c.source == SourceNone || len(c.completed) == 0 || len(c.subsumed) > 0 {
 		return effects
@@ -72,8 +75,9 @@ func refersToForeign(m *metapb.CheckpointMetadata) bool {
 	return slices.ContainsFunc(m.StillReads, foreign) || listsForeign(m) || ownsForeign(m)
 }
 
-// ownsForeign reports whether an operator still needs task-owned files of another job, such as a
-// sink's uncommitted results. Even a full checkpoint does not remove this dependency.
+// ownsForeign reports whether an operator in m still needs files that it manages itself
+// (metapb.OwnedFile) and that lie in the folder of another job, such as a sink's uncommitted
+// results. Even a full checkpoint does not remove this dependency.
 func ownsForeign(m *metapb.CheckpointMetadata) bool {
 	return anySubtask(m, func(s *metapb.SubtaskSnapshot) bool {
 		return slices.ContainsFunc(s.Owned, func(f *metapb.OwnedFile) bool { return f.BasePath != "" })

@@ -37,35 +37,45 @@ type Coordinator struct {
 	// subsumed lists the checkpoints that are being removed from the HA store.
 	subsumed       []stream.CheckpointID
 	deferredDelete *Completed          // a subsumed checkpoint whose pointer the next CommitPointer deletes, or nil
-	deferredUntil  time.Time           // when that pointer is deleted on its own; zero if there is none
-	kept           stream.CheckpointID // see Kept
-	// terminal is the _metadata of the terminal checkpoint after that was marked as damaged. The job's
-	// named results are still taken from it.
-	terminal  *metapb.CheckpointMetadata
-	registry  *registry
-	writing   map[stream.CheckpointID]bool // checkpoints whose _metadata is being written
-	failures  int                          // consecutive failures, see TolerableFailures
-	requests  []request                    // requests whose checkpoint is not triggered yet, in order of arrival
-	last      string                       // trigger id of the newest request with CheckpointRequested.Last; see paused
-	drainSent bool                         // DrainSources was sent to the current attempts
-	keep      bool                         // keep the newest checkpoint when the job ends, whatever its state and Retention
-	source    SourceState
-	sweep     sweepState
-	sweepAt   time.Time // when the next search for orphans is due, in sweepWaiting
-	quietAt   time.Time // when replaced attempts are assumed to have stopped writing files
-	swept     bool      // a search for orphans has succeeded since the job ended
+	deferredUntil  time.Time           // when deferredDelete gets a transaction of its own, or zero
+	kept           stream.CheckpointID // not subsumed, because workers preload its files; see Kept
+	// terminal holds the _metadata of the terminal checkpoint if that checkpoint has been marked as
+	// damaged, which removes its _metadata from the field completed. The job's named results
+	// (Finished.Results) are still taken from this copy.
+	terminal *metapb.CheckpointMetadata
+	registry *registry
+	writing  map[stream.CheckpointID]bool // checkpoints whose _metadata is being written
+	failures int                          // consecutive failures, see TolerableFailures
+	requests []request                    // requests whose checkpoint is not triggered yet, in order of arrival
+	// last is the trigger id of the newest request with CheckpointRequested.Last. No checkpoint is
+	// triggered while that request's savepoint is taken or copied; see Coordinator.paused.
+	last      string
+	drainSent bool // DrainSources was sent to the current attempts
+	// keep says that the newest checkpoint is kept when the job ends, regardless of how the job ends
+	// and of Config.Retention.
+	keep    bool
+	source  SourceState
+	sweep   sweepState
+	sweepAt time.Time // when the search for orphans is due, if sweep is sweepWaiting
+	quietAt time.Time // when replaced attempts are assumed to have stopped writing files
+	swept   bool      // a search for orphans has succeeded since the job ended
 
-	periodicSuspended, allSuspended bool // see SuspendTriggers
+	// periodicSuspended says that SuspendTriggers has suspended the periodic checkpoints, and
+	// allSuspended says that it has suspended all checkpoints.
+	periodicSuspended, allSuspended bool
 
 	// The following fields schedule requests against periodic checkpoints; see attempts.go.
-	yield       bool                             // a periodic checkpoint goes before the next request
-	usual       time.Duration                    // the duration of the last ordinary checkpoint
+	yield bool // a periodic checkpoint goes before the next request
+	// usual is the duration of the last completed checkpoint that had the kind
+	// stream.CheckpointBarrier and was not taken to close a source's phase.
+	usual       time.Duration
 	pausedUntil map[stream.BarrierKind]time.Time // by kind: the earliest start of a new request
 
-	// The following fields close the phases of sources; see closing.go.
+	// The following fields track the sources that wait until all earlier records have been processed,
+	// which is called closing a phase; see closing.go.
 	phased  bool        // some member may be waiting for the end of a source's phase
 	closed  *checkpoint // the checkpoint that has closed a phase, until all subtasks have committed it
-	toPause []int       // the sources that the notification of the newest checkpoint tells to pause
+	toPause []int       // the sources that NotifyCompleted tells to pause, by plan index
 	closeAt time.Time   // earliest time of the next checkpoint that only closes a phase
 
 	triggerAt time.Time // earliest time of the next periodic or terminal checkpoint
@@ -81,8 +91,8 @@ type Coordinator struct {
 	unverified bool     // the newest checkpoint lists restored files that nobody has verified yet
 
 	verification  verification
-	folderMissing bool // see FolderMissing
-	sourceFound   bool // see SourceFound
+	folderMissing bool // the checkpoint folder was found missing since the last checkpoint
+	sourceFound   bool // this leader has confirmed that the source snapshot is readable
 }
 
 // reservation tracks whether a ReserveIDs is in progress.
@@ -110,8 +120,9 @@ const (
 	cleanedUp
 )
 
-// repeatInterval is the delay before a notification, a deletion, a listing, or the first checkpoint
-// after an adoption (source.go) is tried again.
+// repeatInterval is the delay before the coordinator repeats one of the following: the notification
+// of the terminal checkpoint, a failed deletion, a failed listing, or the failed first checkpoint
+// of an adopted job (source.go).
 const repeatInterval = 10 * time.Second
 
 // unknownOutcomeDelay is the delay before the HA store is asked again after an unknown outcome.
@@ -123,8 +134,9 @@ type member struct {
 	status    memberStatus
 	role      role
 	committed stream.CheckpointID // highest checkpoint id that it has reported in Committed
-	// restores is the checkpoint that the execution was deployed with. An execution commits that
-	// checkpoint before it reports that it runs, and restored is set to restores at that report.
+	// restores is the checkpoint that the execution was deployed with. The field restored is set to
+	// the same id when the execution reports that it is running. By then the execution has committed
+	// that checkpoint.
 	restores, restored stream.CheckpointID
 	phase              PhaseReported // the execution's last report about the phases of its source
 }
@@ -177,7 +189,9 @@ func (c *Coordinator) Step(now time.Time, event Event, effects []Effect) []Effec
 	}
 	if _, first := event.(TookOver); first != (c.phase == PhaseNew) {
 		switch event.(type) {
-		case Stop, JobEnded: // the standby job of an upgrade may end before it gets TookOver
+		case Stop, JobEnded:
+			// A blue/green upgrade prepares the new job as a standby, and that job may end before its
+			// coordinator gets TookOver.
 		default:
 			panic(fmt.Sprintf("weir: BUG: coordinator gets %T in phase %v", event, c.phase))
 		}
@@ -218,8 +232,10 @@ func (c *Coordinator) Step(now time.Time, event Event, effects []Effect) []Effec
 	case Acked:
 		effects = c.acked(now, e, effects)
 	case Declined:
-		// The suspects are recorded before the abort. Otherwise a rescale that has requested this
-		// checkpoint would be refused, and would restart the job from files that may be damaged.
+		// The suspect files are recorded before the checkpoint is aborted. If a rescale has requested
+		// this checkpoint, the suspects keep its request queued. In the other order the request would be
+		// refused, and the rescale would then restart the job from the previous checkpoint, whose files
+		// may be damaged.
 		effects = c.suspectNamed(now, e.Suspects, effects)
 		if p := c.pendingPart(e.ID, e.Execution); p != nil {
 			effects = c.abort(now, c.find(e.ID), SubtaskRefused, c.name(e.Execution)+": "+e.Reason, effects)
@@ -262,8 +278,9 @@ func (c *Coordinator) Step(now time.Time, event Event, effects []Effect) []Effec
 }
 
 // ignoredBeforeTakeover reports whether event is dropped if it arrives before TookOver. Subtasks
-// that an earlier leader has deployed may send such events at any time. Acks and declines belong to
-// checkpoints that this leader has forgotten, and the other reports are repeated.
+// that an earlier leader has deployed may send such events at any time. Dropping them is harmless:
+// acks and declines belong to checkpoints that this leader does not know, Adopted replaces
+// SubtaskRunning, subtasks repeat PhaseReported, and a failed read is only a hint.
 func ignoredBeforeTakeover(event Event) bool {
 	switch event.(type) {
 	case Acked, Declined, SubtaskRunning, Tick, ReadFailed, PhaseReported:
@@ -272,8 +289,8 @@ func ignoredBeforeTakeover(event Event) bool {
 	return false
 }
 
-// earlyReports holds the events that a subtask sends only once, and that therefore must not be
-// dropped.
+// earlyReports holds what an execution has reported before it was adopted. A subtask sends these
+// reports only once, so they must not be dropped; see deferReport.
 type earlyReports struct {
 	ended     bool // the subtask has sent InputEnded
 	committed stream.CheckpointID
@@ -304,8 +321,8 @@ func (c *Coordinator) deferReport(event Event) bool {
 }
 
 // settle runs after every event. It expires checkpoints, advances the phase, starts the work that
-// is due, and updates the timer. All decisions that depend on more than one event are made here, so
-// they do not depend on the order in which those events have arrived.
+// is due, and updates the timer. Work that waits for several conditions is started here, so it does
+// not matter which event fulfils the last of them.
 func (c *Coordinator) settle(now time.Time, effects []Effect) []Effect {
 	if c.phase == PhaseStopped {
 		return effects
@@ -431,11 +448,13 @@ func (c *Coordinator) allEnded(of func(role) bool) bool {
 	return true
 }
 
-// dead reports whether the given attempt can never ack again. This is the case if this leader knows
-// the current attempt of every subtask, and attempt is not among them. An attempt of a later leader
-// is never considered dead. The files of a dead attempt may be deleted. Before the adoption has
-// ended, a new leader must therefore assume that any attempt is alive: it would otherwise delete
-// files that a running subtask lists in its next ack (I12).
+// dead reports whether the given attempt can never ack again, so that its files may be deleted. An
+// attempt is dead if this leader knows the current attempt of every subtask, and the given attempt
+// is not among them. An attempt that a later leader has deployed is never considered dead.
+// Deletions of files are not fenced, so a deposed leader could otherwise delete the files of its
+// successor's subtasks. Until a new leader has adopted or deployed every subtask, it must assume
+// that any attempt is alive. It would otherwise delete files that a running subtask lists in its
+// next ack (I12).
 func (c *Coordinator) dead(attempt string) bool {
 	if c.attempts[attempt] || !c.assigned {
 		return false

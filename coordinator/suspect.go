@@ -9,14 +9,15 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// Many readers can run into a damaged file: the copy of a savepoint, a merge, a preload, another
-// job, or a query of a snapshot. Such an error does not prove that the newest checkpoint is
-// damaged. The reader may have read a bad local copy, or a file that the newest checkpoint no
-// longer lists. So the error only makes the named files suspect.
+// Many readers can run into a damaged file: the copying of a checkpoint to a savepoint, a merge of
+// runs, a worker that preloads state, another job, or a query of a snapshot. Such an error does not
+// prove that the newest checkpoint is damaged. The reader may have read a bad local copy, or a file
+// that the newest checkpoint no longer lists. So the error only makes the named files suspect.
 //
-// The verification reads suspect files before all others, and only its result counts. Until then
-// the job is protected as if the files were damaged, except that stops and rescales wait instead of
-// being refused (I53).
+// The verification reads suspect files before all others, and only its result decides whether they
+// are damaged. Until then the job is protected as if the files were damaged: pending stops are
+// withdrawn, and rescales wait (I53). The difference is that a newly requested stop waits for the
+// result instead of being refused.
 
 // suspectNamed marks the files that s names as suspect, if the newest checkpoint lists them. s may
 // be nil.
@@ -29,7 +30,9 @@ func (c *Coordinator) suspectNamed(now time.Time, s *metapb.Suspects, effects []
 	named := storedFiles(d)
 	maps.DeleteFunc(named, func(at string, f *StoredFile) bool {
 		name := path.Base(at)
-		if at == d.metadataObject() { // every job has a _metadata of this name, so add the job's id
+		// Every job has a _metadata with this relative path, so the name of a suspect _metadata begins
+		// with the job's id.
+		if at == d.metadataObject() {
 			name = path.Join(string(c.identity.JobID), at)
 		}
 		return !slices.Contains(s.Files, name) && !slices.ContainsFunc(f.Parts, ofNamedRun)
@@ -47,15 +50,16 @@ func (c *Coordinator) suspectNamed(now time.Time, s *metapb.Suspects, effects []
 	return c.withdrawStops(now, RestartRefusal, effects)
 }
 
-// suspectAll begins a pass in which all files of the newest checkpoint, which must exist, are
-// suspect.
+// suspectAll begins a verification pass, and marks all files of the newest checkpoint as suspect.
+// The job must have a usable checkpoint.
 func (c *Coordinator) suspectAll(now time.Time) {
 	c.verification.begin(now)
 	c.suspect(storedFiles(c.newestUsable()))
 }
 
-// suspect moves files to the front of the pass in progress. A file that the pass has already read
-// is read again, because it may have been damaged since.
+// suspect marks the given files as suspect, and moves them to the front of the verification pass in
+// progress. A file that the pass has already read is read again, because it may have been damaged
+// since.
 func (c *Coordinator) suspect(files map[string]*StoredFile) {
 	v := &c.verification
 	v.suspectedIn = uint64(c.newestID())
@@ -72,8 +76,8 @@ func (c *Coordinator) suspect(files map[string]*StoredFile) {
 // Suspected reports whether files of the newest checkpoint are suspect and have not been read yet.
 func (c *Coordinator) Suspected() bool { return len(c.verification.suspects) > 0 }
 
-// verifyNow begins a pass for the request with this trigger id. The request gets its response when
-// the pass ends.
+// verifyNow begins a verification of all files of the newest checkpoint, for the request with this
+// trigger id (CheckpointRequested.Verify). The request gets its response when that pass ends.
 func (c *Coordinator) verifyNow(now time.Time, trigger string) {
 	c.suspectAll(now)
 	c.verification.asked = append(c.verification.asked, trigger)

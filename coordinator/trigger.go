@@ -36,10 +36,12 @@ func (c *Coordinator) idsReserved(e IDsReserved, effects []Effect) []Effect {
 	return c.reserve(unknownOutcomeDelay, effects)
 }
 
-// SuspendTriggers suspends the periodic checkpoints, or all checkpoints. If all are suspended,
-// requests stay queued. The JobMaster uses this while it tests whether a record is to blame for the
-// job's failures (I54). The result says whether anything has changed. A change takes effect with
-// the next Step.
+// SuspendTriggers sets which checkpoints are suspended: the periodic ones, all of them, or none if
+// both arguments are false. If all are suspended, requests stay queued. The JobMaster suspends all
+// checkpoints while it tests whether a record is to blame for the job's failures (I54). It suspends
+// the periodic ones while its advice to the user names the newest checkpoint, which must then not
+// be subsumed. The result says whether the setting has changed. A change takes effect with the next
+// Step.
 func (c *Coordinator) SuspendTriggers(periodic, all bool) (changed bool) {
 	changed = periodic != c.periodicSuspended || all != c.allSuspended
 	c.periodicSuspended, c.allSuspended = periodic, all
@@ -55,9 +57,9 @@ const restartDelay = 500 * time.Millisecond
 // run.
 //   - After a restart the checkpoint comes early, because no result has been committed since before
 //     the failure.
-//   - A job without a checkpoint of its own waits for a whole interval. Its first checkpoint ends
-//     the time in which an upgrade can be rolled back, so an early one would leave the new program
-//     no time to fail.
+//   - A job without a checkpoint of its own waits for a whole interval. If an upgrade has started
+//     the job, the upgrade can be rolled back only until the first checkpoint. An early checkpoint
+//     would leave too little time for a fault in the new program to show.
 //   - A job that was adopted without a checkpoint takes one immediately, because its state may
 //     exist nowhere else (source.go).
 func (c *Coordinator) firstTrigger(now time.Time) time.Time {
@@ -77,8 +79,8 @@ func (c *Coordinator) firstTrigger(now time.Time) time.Time {
 
 // canTrigger reports whether another checkpoint may start now. No checkpoint starts after the
 // terminal one or after a stop, because sinks would commit results that the job's last snapshot
-// does not cover (I27). None starts while a stop waits for those in progress either, or a steady
-// overlap of checkpoints would starve the stop (I48).
+// does not cover (I27). Nor does a checkpoint start while a stop is waiting for the checkpoints in
+// progress. Otherwise checkpoints that keep overlapping would starve the stop (I48).
 func (c *Coordinator) canTrigger() bool {
 	return len(c.open) < c.config.Concurrent && !slices.ContainsFunc(c.open, (*checkpoint).final) && !c.paused() &&
 		!c.allSuspended && (len(c.open) == 0 || !c.stopIsNext())
@@ -154,12 +156,15 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 	return c.deferTimers(effects)
 }
 
-// deferTimers emits DeferTimers for each pending checkpoint that somebody waits for. That is a
-// client with a request, or an upgrade, which ends with the job's first checkpoint. A checkpoint
-// that must publish the results of the timers is exempt.
+// deferTimers emits DeferTimers for each pending checkpoint that a client or an upgrade is waiting
+// for. A client waits if it has made a request, and an upgrade waits for the job's first
+// checkpoint. Timers are not deferred for a checkpoint that must publish their results: the
+// terminal checkpoint, a checkpoint that closes a source's phase, and a stop without
+// CheckpointRequested.LeaveTimers.
 //
-// Ordinary periodic checkpoints never defer timers. Each deferral lets a job take in records ahead
-// of its timers, so the state of a job whose timers can't keep up would grow without limit.
+// Periodic checkpoints that nobody waits for never defer timers. Each deferral lets the job read
+// more records while due timers have not fired, so the state of a job whose timers can't keep up
+// would grow without limit.
 func (c *Coordinator) deferTimers(effects []Effect) []Effect {
 	publishes := func(r request) bool { return r.kind == stream.StopBarrier && !r.leaves }
 	urgent := func(r request) bool { return !publishes(r) }
@@ -175,11 +180,12 @@ func (c *Coordinator) deferTimers(effects []Effect) []Effect {
 	return effects
 }
 
-// barrier returns the barrier of a checkpoint. The barrier is always aligned in three cases. A
-// savepoint must have no records in flight, because a changed program may be unable to process
-// them. A checkpoint that closes a phase must prove that all earlier records were processed. And
-// with concurrent checkpoints, a subtask would have to capture records for several of them, but it
-// captures for only one at a time.
+// barrier returns the barrier of checkpoint p. The barrier is always aligned in four cases. The
+// barrier of a stop or of the job's end must follow all records, because no later checkpoint would
+// commit their results (I27, I28). A savepoint must have no records in flight, because a changed
+// program may be unable to process them. A checkpoint that closes a source's phase must prove that
+// all earlier records were processed. And with concurrent checkpoints, a subtask would have to
+// store the overtaken records for several checkpoints, which it can do for only one at a time.
 func (c *Coordinator) barrier(p *checkpoint) stream.Barrier {
 	b := stream.Barrier{ID: p.id, Kind: p.kind, ClosesPhase: p.closes}
 	if c.overtakes() && !p.closes && (p.kind == stream.CheckpointBarrier || p.kind == stream.FullBarrier) {

@@ -13,65 +13,73 @@ import (
 )
 
 // verification finds damaged files before a restore needs them, while the running subtasks can
-// still write them again. It reads the files of the newest checkpoint one at a time, in a pass. A
-// pass begins every Config.VerifyInterval, and when files are suspect (suspect.go). repair.go
-// handles the damage that a pass finds.
+// still write them again. It reads the files of the newest checkpoint one at a time; reading all of
+// them once is called a pass. A pass begins every Config.VerifyInterval, and when files are suspect
+// (suspect.go). repair.go handles the damage that a pass finds.
 //
-// A pass may outlast many checkpoints, and keeps none of them from being subsumed. It therefore
-// skips each file that the newest checkpoint no longer lists. It also ignores the result of reading
-// such a file, because a regular deletion would look like damage.
+// A pass may outlast many checkpoints, and does not prevent their deletion. It therefore skips each
+// file that the newest checkpoint no longer lists. It also ignores the result of reading such a
+// file, because a regular deletion would look like damage.
 //
-// The pass ends when no file is damaged or unreadable. Each file of the newest checkpoint has then
-// either been read intact, or been written since the pass began.
+// A pass does not end while any file is damaged or unreadable. When it ends, each file of the
+// newest checkpoint has either been read intact, or been written since the pass began.
 //
 // The progress is persisted with each checkpoint, so that a new leader continues the pass.
 type verification struct {
 	state   *metapb.Integrity
 	firstAt time.Time // when the job's first pass is due
 	at      time.Time // when verifyDue must run again; zero if only an event can advance the pass
-	ended   bool      // see TookOver.Ended
+	ended   bool      // the job had ended before the takeover, so nothing is verified
 
 	// The following fields are set only during a pass.
 	asked       []string               // trigger ids of the requests that wait for the end of the pass
-	suspects    map[string]bool        // see suspect.go
+	suspects    map[string]bool        // the files that may be damaged and are read first; see suspect.go
 	suspectedIn uint64                 // the newest checkpoint when the last suspect was added
-	stale       bool                   // the file in reading became suspect after its read had begun
+	stale       bool                   // the file that is being read became suspect during the read
 	newest      uint64                 // the id of the newest checkpoint
 	files       map[string]*StoredFile // the files of that checkpoint, by path
 	read        map[string]bool        // the files that were found intact
-	rounds      int                    // number of rounds so far; each round fills queue from the newest checkpoint
-	target      uint64                 // the checkpoint from which the current round has taken its files
-	ofTarget    map[string]*StoredFile // the files of target
-	queue       []string               // the files that this round has yet to read, sorted by path
-	again       []string               // suspect, damaged and unreadable files; they go before queue
-	reading     string                 // the file of the VerifyFile in progress, or ""
-	unreadable  map[string]string      // the error of each file that could not be read
-	againAt     time.Time              // when damaged and unreadable files are next put into again
+	// rounds is the number of rounds that the pass has begun. A round reads those files of the then
+	// newest checkpoint that the pass has not read yet; see fillQueue.
+	rounds   int
+	target   uint64                 // the checkpoint from which the current round has taken its files
+	ofTarget map[string]*StoredFile // the files of the checkpoint in the field target
+	queue    []string               // the files that this round has yet to read, sorted by path
+	// again lists suspect, damaged and unreadable files. They are read before the files in the field
+	// queue.
+	again      []string
+	reading    string            // the file of the VerifyFile in progress, or ""
+	unreadable map[string]string // the error of each file that could not be read
+	againAt    time.Time         // when damaged and unreadable files are next queued for a read
 
-	// repairFrom is the id of the first checkpoint that can repair all known damage, because it is
-	// triggered after the last finding. It is 0 if no repair is expected.
+	// repairFrom is the id of the first checkpoint that can repair all known damage, because that
+	// checkpoint is triggered after the latest damage was found. The id is 0 if no repair is expected.
 	repairFrom stream.CheckpointID
 	repairs    int // number of checkpoints that have completed without repairing the damage
 	failures   int // number of checkpoints that have failed during the repair
-	relapses   int // see maxRelapses
-	// pausedUntil is when the subtasks are next asked to repair files. If it is zero, they are asked
-	// before each checkpoint.
+	relapses   int // how often this pass has found newly written files damaged
+	// pausedUntil is the end of a pause in the repairs, which begins when newly written files keep
+	// turning out damaged (maxRelapses). If it is zero, there is no pause, and the subtasks are asked
+	// to repair damaged files before each checkpoint.
 	pausedUntil time.Time
 }
 
 const (
-	// firstPassAfter limits the delay of a job's first pass. A job that is upgraded daily would
-	// otherwise never read the files that it inherits.
+	// firstPassAfter is the longest time from the submission of a job to its first verification pass.
+	// Each upgrade submits a new job. If the first pass waited for a whole Config.VerifyInterval, a
+	// job that is upgraded daily might never verify the files that it inherits.
 	firstPassAfter = 10 * time.Minute
 	// readAgainAfter is the delay before damaged and unreadable files are read again. Someone may
 	// have put them back from a backup.
 	readAgainAfter = time.Minute
-	// maxRounds limits how often a pass continues with the files that newer checkpoints have added.
-	// Without the limit, the pass of a job that writes faster than the pass reads would never end.
+	// maxRounds limits the number of rounds in a pass. Each round after the first reads the files that
+	// newer checkpoints have added meanwhile. Without the limit, the pass of a job that writes faster
+	// than the pass reads would never end.
 	maxRounds = 3
 	// maxListed limits how many damaged files, and how many repaired ones, are persisted and shown.
 	maxListed = 16
-	// afterAll is greater than any path.
+	// afterAll sorts after any path. As the value of Integrity.NextFile, it says that no file is left
+	// in the queue of the pass.
 	afterAll = "\U0010FFFF"
 )
 
@@ -88,8 +96,8 @@ func (c *Coordinator) resumeVerification(now time.Time, e TookOver) {
 		return
 	}
 	if s := v.state; s.BeganAtMs != 0 {
-		// A repair writes new files, whose paths may sort before NextFile. So if this pass has found
-		// damage, it begins again.
+		// A repair writes new files, whose paths may sort before NextFile, so they would wrongly count as
+		// read. A pass that has found damage therefore starts over.
 		if len(s.Damaged) > 0 || len(s.Repaired) > 0 && s.Repaired[0].RepairedAtMs >= s.BeganAtMs {
 			v.begin(time.UnixMilli(s.BeganAtMs))
 		}
@@ -180,7 +188,9 @@ func (v *verification) end(now time.Time) {
 	s.ProvedAtMs, s.SinceMs, s.BeganAtMs = now.UnixMilli(), s.BeganAtMs, 0
 	s.CheckpointId, s.Files, s.Bytes = v.target, s.FilesRead, s.BytesRead
 	for path := range v.ofTarget { // the order does not matter
-		if !v.read[path] { // the file was dropped unread, so that checkpoint is not fully verified
+		// A newer checkpoint dropped this file before the pass had read it, so checkpoint v.target is not
+		// fully verified.
+		if !v.read[path] {
 			s.CheckpointId = 0
 		}
 	}
@@ -216,8 +226,8 @@ func (v *verification) takeNext() bool {
 }
 
 // readAgain queues the damaged and unreadable files for another read. If these files have kept the
-// pass from ending for a whole interval, it begins the next pass instead, because other files may
-// have been damaged meanwhile.
+// pass from ending for a whole Config.VerifyInterval, readAgain begins the next pass instead,
+// because other files may have been damaged meanwhile.
 func (c *Coordinator) readAgain(now time.Time) {
 	v := &c.verification
 	v.againAt = now.Add(c.readAgainDelay())
@@ -276,9 +286,10 @@ func (c *Coordinator) fileVerified(now time.Time, e FileVerified, effects []Effe
 	return v.repaired(now, 0, func(d *metapb.DamagedFile) bool { return d.Path == e.Path }, effects)
 }
 
-// Integrity returns the state of the verification for the HA store, or nil if no pass has begun or
-// is planned. It lowers NextFile to the first file whose result is not in that state, so that a new
-// leader reads the file again.
+// Integrity returns the state of the verification that is persisted in the HA store, or nil if no
+// pass has begun or is planned. The result does not name unreadable files, and names at most
+// maxListed damaged ones. Its field NextFile is therefore lowered to the first file that is left
+// out, so that a new leader reads that file again.
 func (c *Coordinator) Integrity() *metapb.Integrity {
 	v := &c.verification
 	if c.config.VerifyInterval == 0 && v.state.BeganAtMs == 0 && v.state.ProvedAtMs == 0 {

@@ -10,40 +10,45 @@ import (
 )
 
 // This file manages the job's standby copies. A standby copy is a copy of the state files of one
-// slot on another TaskManager, where the subtasks can restart without a download if their host is
-// lost. The slot pool chooses a place for each copy. The graph decides when that place takes
-// effect, and keeps a worker there. Package preload has that worker download the files. No region
-// ever waits for a copy, or fails because of one (I63).
+// slot, kept on another TaskManager. If the slot's host is lost, its subtasks can restart on that
+// TaskManager without a download. The slot pool chooses the TaskManager for each copy, which is
+// called the copy's place. The graph decides when a copy becomes active in its place, and keeps a
+// worker there. Package preload tells that worker to download the files. No region ever waits for a
+// copy, or fails because of one (I63).
 
 const (
-	// copyStartRetry is the delay after a worker for copies has failed to start. It is long because
-	// the cause is likely to last, and nothing waits for that worker.
+	// copyStartRetry is the delay before the next try, after a worker that should keep standby copies
+	// has failed to start. The delay is long because the cause is likely to last, and nothing waits
+	// for that worker.
 	copyStartRetry = 30 * time.Second
-	// copyReportShare is the divisor of Config.CopiesPause that gives the time for which a takeover
-	// waits for reports of copies. The result is 2 s by default, which is twice the longest interval
-	// at which a TaskManager looks for the leader.
+	// copyReportShare determines how long a takeover waits for TaskManagers to report their standby
+	// copies: the wait is Config.CopiesPause divided by copyReportShare. That is 2 s by default, which
+	// is twice the longest interval at which a TaskManager looks for the leader.
 	copyReportShare = 5
 	// avoidFor is how long new copies avoid a TaskManager that could not keep one.
 	avoidFor = 10 * time.Minute
 )
 
-// standbyCopies has the places of the copies. Each slice is indexed by slot.
+// standbyCopies records on which TaskManager the standby copy of each slot is kept. That
+// TaskManager is called the copy's place. Each slice is indexed by slot.
 type standbyCopies struct {
-	// placed has the places that the pool has granted, or those that the graph has requested while
-	// pending is set. Slots without keyed subtasks have a place too, because their subtasks also need
-	// room after a loss.
+	// placed has the TaskManager that the slot pool has granted for each copy. While the field pending
+	// is set, the pool has not responded yet, and the elements are the TaskManagers that the graph has
+	// asked for. A slot without keyed subtasks gets a TaskManager too, because its subtasks also need
+	// a free slot to restart in if their host is lost.
 	placed  []Slot
 	noSlot  []bool
 	pending bool
-	changed bool // the graph has changed placed, and has not told the pool yet
+	changed bool // the graph has modified the field placed, and not told the pool yet
 
-	// active has the places where workers actually keep copies. The copies are divided by the key
-	// groups of graph, which is nil before the job's first deployment.
+	// active has the TaskManagers on which workers actually keep copies. The field graph is the job
+	// graph for which these copies were made, so its parallelism determines which key groups each copy
+	// has. That field is nil before the job's first deployment.
 	active []Slot
 	graph  *job.Graph
 
 	pausedUntil  time.Time            // no new copy becomes active before this time
-	idleUntil    time.Time            // see CopiesIdle
+	idleUntil    time.Time            // no copy downloads anything before this time (see CopiesIdle)
 	retryAt      map[string]time.Time // by TaskManager: when a worker may next be started there
 	avoidedSince map[string]time.Time // by TaskManager: when it last failed to keep a copy
 }
@@ -53,8 +58,8 @@ type standbyCopies struct {
 // caller must not change the slots.
 func (g *Graph) Copies() (p Plan) { return Plan{Graph: g.copies.graph, Slots: g.copies.active} }
 
-// CopiesIdle reports whether no copy should download anything, because the job is catching up after
-// a failure.
+// CopiesIdle reports whether the downloads of all standby copies should pause, because the job is
+// catching up after a failure.
 func (g *Graph) CopiesIdle(now time.Time) bool { return now.Before(g.copies.idleUntil) }
 
 // CopyPlace returns the TaskManager that was chosen for the standby copy of the given slot, or ""
@@ -83,8 +88,9 @@ func (s *step) addCopies(r *RequestSlots) {
 	c.pending, c.changed = true, false
 }
 
-// copiesGranted records the places that the pool has granted. It ignores them if the graph has
-// changed its wishes since the request, because another request follows.
+// copiesGranted records the TaskManagers that the slot pool has granted for the standby copies. It
+// ignores the grant if the graph has modified the field placed since it sent the request, because
+// another request will follow.
 func (s *step) copiesGranted(e SlotsGranted) {
 	c := &s.copies
 	if c.changed {
@@ -127,8 +133,8 @@ func (s *step) adoptCopies(taskManager string, slots []int) {
 
 // awaitsCopyReports reports whether the takeover should wait for more TaskManagers to register.
 // That is so if a host was lost together with the leader, and no TaskManager has reported the
-// copies of its subtasks yet. Without the wait, those subtasks would restart on a host that has
-// none of their files.
+// standby copies of the lost host's slots yet. Without the wait, the subtasks of those slots would
+// restart on a host that has none of their files. The wait is limited (see copyReportShare).
 func (s *step) awaitsCopyReports() bool {
 	t := s.takeover
 	if !s.cfg.Copies {
@@ -158,10 +164,11 @@ func (s *step) expectCopies() {
 	}
 }
 
-// pauseCopies suspends the downloads of copies when a region restarts after a failure. The job
-// needs the bandwidth of the store and the disks to catch up, and a host that was only restarted
-// may come back with its files. A new pause begins only if the last one ended at least
-// Config.CopiesPause ago, so a job that keeps failing still updates its copies.
+// pauseCopies suspends the downloads of standby copies when a region restarts after a failure.
+// There are two reasons. The job has to catch up, and needs the bandwidth of the store and of the
+// disks for that. Also, a lost host may only have been restarted, and may come back with its files.
+// A new pause begins only if the last one ended at least Config.CopiesPause ago, so a job that
+// keeps failing still updates its copies.
 func (s *step) pauseCopies() {
 	if c := &s.copies; s.cfg.Copies && !s.now.Before(c.idleUntil.Add(s.cfg.CopiesPause)) {
 		c.pausedUntil = s.now.Add(s.cfg.CopiesPause)
@@ -199,9 +206,10 @@ func (c *standbyCopies) keptBy(taskManager string) bool {
 	return slices.Contains(c.active, Slot{taskManager})
 }
 
-// proposeCopies chooses the places of the copies for target, which is going to run in slots. Each
-// copy goes to the TaskManager that has most of its files already, from an earlier copy or from a
-// subtask that is moving away.
+// proposeCopies chooses the TaskManagers that the graph will request for the standby copies of the
+// job graph target. The parameter slots has the slots in which target is going to run. Each copy
+// goes to the TaskManager that already has most of its files, either from an earlier copy or from a
+// subtask that is moving away. A copy never goes to the TaskManager of its own slot.
 func (g *Graph) proposeCopies(target *job.Graph, slots []Slot, sizes []uint64) {
 	c := &g.copies
 	if !g.cfg.Copies {
@@ -224,13 +232,16 @@ func (s *step) advanceCopies() {
 	if c.changed && !s.change.keepsOldSlots {
 		s.requestSlots()
 	}
-	// A subtask that is on its way to its copy needs that copy until it has been deployed.
+	// A subtask may be about to restart on the TaskManager that has its standby copy, and then needs
+	// that copy until it has been deployed. So the active copies are not changed while a region is
+	// down, or while a rescale, a move or a hand-over is in progress.
 	if !c.pending && !s.Changing() && !s.anyRegionDown() {
 		s.activateCopies()
 	}
 	maps.DeleteFunc(c.retryAt, func(_ string, at time.Time) bool { return !s.now.Before(at) })
 	for _, slot := range c.active {
-		// Where the job has a slot, the restart strategy decides when the worker is replaced.
+		// Start workers only on TaskManagers that keep nothing but copies. On a TaskManager where the job
+		// has a slot, the restart strategy decides when the worker is replaced.
 		tm := slot.TaskManager
 		if tm != "" && s.workers[tm] == nil && c.retryAt[tm].IsZero() && !s.HasSlot(tm) {
 			s.startWorker(tm, 0)
@@ -238,9 +249,11 @@ func (s *step) advanceCopies() {
 	}
 }
 
-// activateCopies makes the placed copies the active ones. During a pause it activates no new copy.
-// It then only drops each copy whose subtasks have moved to the copy's TaskManager, because that
-// copy would be lost together with them (I63).
+// activateCopies tells the workers to keep the standby copies on the TaskManagers that the pool has
+// granted, by copying the field placed to the field active. During the pause after a takeover or a
+// failure (see pausedUntil), it activates no new copy. In that pause it only drops each copy whose
+// subtasks have moved to the copy's TaskManager, because such a copy would be lost together with
+// its subtasks (I63).
 func (s *step) activateCopies() {
 	c := &s.copies
 	next := make([]Slot, s.graph.KeyedSlots())

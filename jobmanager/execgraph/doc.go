@@ -9,21 +9,22 @@
 // # Terms
 //
 // A TaskManager is the daemon on a host, and a worker is the process that runs the job's subtasks
-// there. A region is a connected component of the job graph and consists of whole vertices. Its
-// subtasks exchange records, so they start, fail and restart together, while other regions keep
-// running.
+// there. The leader's slot pool grants the job slots on TaskManagers, and subtask i of every vertex
+// runs in slot i. A standby copy is a copy of a slot's state files on another TaskManager. A region
+// is a connected component of the job graph and consists of whole vertices. Its subtasks exchange
+// records, so they start, fail and restart together, while other regions keep running.
 //
-// Each deployment of a region gets a new incarnation number and a new attempt, which consists of
-// the leader's epoch and a counter. An execution is a subtask together with both. All that a
-// subtask sends or writes carries its attempt, so the messages of a replaced attempt are recognized
-// and ignored.
+// Each deployment of a region gets a new incarnation number and a new attempt. An attempt consists
+// of the leader's epoch and a counter. An execution is a subtask together with an incarnation
+// number and an attempt. The reports and checkpoint files of a subtask carry its attempt, so the
+// messages of a replaced attempt are recognized and ignored.
 //
 // # Deployment and failover
 //
 // A region is deployed in three steps (step.go): the coordinator chooses the checkpoint to restore,
-// the deployment is persisted in the HA store, and only then do the workers get it. If the workers
-// got it first and the leader died, the next leader would find executions that it knows nothing of,
-// and would use their numbers again.
+// the deployment is persisted in the HA store, and only then is the deployment sent to the workers.
+// If the workers got the deployment first and the leader died, the next leader would find
+// executions that it knows nothing of, and would use their incarnation and attempt numbers again.
 //
 // After a failure, the region's remaining attempts are cancelled (fail.go). The region is deployed
 // again only when all of them have returned, or their process counts as lost (I2). Otherwise two

@@ -19,9 +19,10 @@ type RequestSlots struct {
 	// Wanted is the number of slots that the job could use. If it exceeds N, the job receives
 	// another SlotsGranted when more slots become free.
 	Wanted int
-	// Copies asks the pool to place a standby copy for each slot, except for the additional slots of a
-	// rescale. Each element is the TaskManager on which that copy should stay, or "". Avoid lists the
-	// TaskManagers that have failed to keep a copy.
+	// The field Copies asks the slot pool to place a standby copy for each slot, except for the
+	// additional slots of a rescale. Copies[i] is the TaskManager that the graph prefers for the copy
+	// of slot i, or "" if it has no preference. The field Avoid lists the TaskManagers that have
+	// recently failed to keep a copy.
 	Copies, Avoid []string
 }
 
@@ -36,8 +37,8 @@ type StartWorker struct {
 	Slots       int // 0 if the worker only keeps standby copies
 }
 
-// ShrinkWorker tells a TaskManager that the job has no slots there any more, and that its worker
-// only keeps standby copies.
+// ShrinkWorker tells a TaskManager that the job has no slots there any more. The job's worker on
+// that TaskManager keeps running, but only to keep standby copies.
 type ShrinkWorker struct{ TaskManager string }
 
 // StopWorker stops a worker. If Grace is zero, the worker is killed immediately.
@@ -55,8 +56,8 @@ type RestoreSnapshot struct {
 }
 
 // PersistIncarnation persists a deployment in the HA store before its Deploy is sent. The response
-// is IncarnationPersisted. A new leader adopts only executions that match this entry, and continues
-// after its numbers.
+// is IncarnationPersisted. A new leader adopts only executions that match the persisted deployment,
+// and gives its own deployments higher incarnation and attempt numbers.
 type PersistIncarnation struct {
 	Number   job.Incarnation
 	Attempt  job.Attempt
@@ -119,8 +120,9 @@ type RegionFailed struct {
 	Failure Failure
 	Delay   time.Duration
 	GivenUp bool
-	// Incident is the same for all regions that failed from one cause. It is 0 if no region
-	// restarts.
+	// Incident is the number of the incident, which is a group of failures that the restart strategy
+	// counts as one. All regions that failed from one cause report the same number. The number is 0 if
+	// no region restarts.
 	Incident int
 }
 
@@ -132,14 +134,16 @@ type WorkerKilled struct{ Failure Failure }
 // timer.
 type SetTimer struct{ At time.Time }
 
-// RescalePreloads asks the JobMaster to have the state downloaded to the slots that
+// RescalePreloads asks the JobMaster to make the workers download the job's state to the slots that
 // Graph.Preloading returns. The response is Preloaded. The effect is repeated if one of those slots
-// had to be replaced. Own is as in RescaleReady.
+// had to be replaced. The field Own is true if the graph itself has started the change, and no
+// Rescale event has requested it.
 type RescalePreloads struct{ Own bool }
 
-// HandOverReady is the response to PrepareHandOver. Slots has, by subtask index, the slot in which
-// the successor finds most of its state. An element is empty if the job has no slot for that index,
-// and Slots is nil if the job recommends no placement.
+// HandOverReady is the response to PrepareHandOver. It recommends a placement for the job that
+// succeeds this one in an upgrade. Slots[i] is the slot in which the successor's subtasks with
+// index i find most of their state. An element is empty if this job has no slot for that index, and
+// Slots is nil if this job recommends no placement.
 type HandOverReady struct{ Slots []Slot }
 
 // RescaleReady reports that the slots and workers for the new parallelism are ready. The JobMaster
@@ -152,7 +156,8 @@ type RescaleReady struct{ Own bool }
 // previous parallelism.
 type RescaleFailed struct{ Reason string }
 
-// Rescaled reports that every subtask runs with the new parallelism. Own is as in RescaleReady.
+// Rescaled reports that every subtask runs with the new parallelism. The field Own is true if the
+// graph itself has started the rescale, and no Rescale event has requested it.
 type Rescaled struct{ Own bool }
 
 // JobTerminal reports that all regions have stopped, and asks the JobMaster to persist State

@@ -13,9 +13,9 @@ type Event interface{ execgraphEvent() }
 // Schedule starts the job.
 type Schedule struct{}
 
-// Promote tells a standby job (the new job of a blue/green upgrade) to deploy its regions. After is
-// the incarnation that wrote the snapshot from which the job starts. New incarnations get higher
-// numbers.
+// Promote tells a standby job (the new job of a blue/green upgrade) to deploy its regions. The
+// field After is the incarnation that wrote the snapshot from which the job starts. The job's own
+// incarnations get numbers above that one.
 type Promote struct{ After job.Incarnation }
 
 // CheckpointsRead reports that a new leader has read the job's checkpoints. Regions cannot restart
@@ -41,7 +41,8 @@ type Registered struct {
 // connections. This means that the worker has exited.
 type WorkerPortClosed struct{ TaskManager string }
 
-// Confirmed is the response to Confirm for one worker and incarnation.
+// Confirmed is the response to Confirm. It reports that the job's worker on TaskManager knows this
+// leader, and it covers the worker's executions of one incarnation.
 type Confirmed struct {
 	TaskManager string
 	Incarnation job.Incarnation
@@ -55,15 +56,18 @@ type SlotsGranted struct {
 	TaskManagers []string
 	// Free is the total number of slots that the job could have, including those granted.
 	Free int
-	// Leave lists the TaskManagers that the job should move away from. Room is the number of free
-	// slots on other TaskManagers.
+	// The field Leave lists the TaskManagers that the job should move away from, because they are
+	// being drained or are blocked. The field Room is the number of free slots on the other
+	// TaskManagers.
 	Leave []string
 	Room  int
-	// LeaveBy has, for each TaskManager in Leave, the time until which the job may stay there to
-	// preload its state elsewhere. If a TaskManager has no entry, the job leaves it without a preload.
+	// LeaveBy has a deadline for each TaskManager in Leave. Until that deadline the job may keep
+	// running on the TaskManager, while the job's next hosts preload its state. If a TaskManager has
+	// no entry, the job leaves it without a preload.
 	LeaveBy map[string]time.Time
-	// Copies has, by slot, the TaskManager for the slot's standby copy, or "". NoSlot is true where
-	// that TaskManager has no free slot, so the subtasks could not run there at present.
+	// Copies and NoSlot are indexed by slot. Copies[i] is the TaskManager that should keep the standby
+	// copy of slot i, or "" if there is none. NoSlot[i] is true if that TaskManager has no free slot,
+	// so that the subtasks of slot i could not restart there at present.
 	Copies []string
 	NoSlot []bool
 }
@@ -98,11 +102,13 @@ type WorkerExited struct {
 	Stalled     bool // the worker's start has made no progress within the deadline
 	// Unresponsive is set if the worker was killed because it has not answered pings.
 	Unresponsive bool
-	Excused      bool // see Failure.Excused
+	Excused      bool // the restart strategy must not count this exit (Failure.Excused)
 	// Stuck lists the subtasks that ignored their cancellation. It is set only if the worker was
 	// killed because of them.
 	Stuck []job.SubtaskID
-	// Kind and Records are for the diagnosis; see diagnosis.WorkerEnded.
+	// Kind says how the program has caused the exit, if it has, and Records lists the input records
+	// that are suspected. The graph uses neither field. They are for package diagnosis, which looks
+	// for the record at which a job keeps failing (see diagnosis.WorkerEnded).
 	Kind    metapb.FailedRecord_Kind
 	Records []*metapb.FailedRecord
 }
@@ -134,13 +140,15 @@ type Status struct {
 	State       ExecutionState // Initializing, TaskRunning, TaskFinished, TaskCanceled or TaskFailed
 	Failure     string
 	Detail      string
-	UID         string               // uid of the operator that failed, if known
-	Peer        uint64               // id of the worker to which a data connection has failed, or 0
-	PeerSilent  bool                 // that worker has not responded within the deadline
-	Fatal       bool                 // restarting will not help
-	Excused     bool                 // see Failure.Excused
-	Note        string               // see Failure.Note
-	Record      *metapb.FailedRecord // the record that an operator failed at, for the diagnosis; or nil
+	UID         string // uid of the operator that failed, if known
+	Peer        uint64 // id of the worker to which a data connection has failed, or 0
+	PeerSilent  bool   // the worker named by Peer has not responded within the deadline
+	Fatal       bool   // restarting will not help
+	Excused     bool   // the restart strategy must not count this failure (Failure.Excused)
+	Note        string // what is known about the record that caused the failure
+	// Record is the input record at which an operator has failed, or nil. Package diagnosis uses it to
+	// find the record at which a job keeps failing.
+	Record *metapb.FailedRecord
 }
 
 // CancelJob reports that a client has cancelled the job.
@@ -150,15 +158,17 @@ type CancelJob struct{}
 // checkpoints.
 type FailRegions struct {
 	Reason  string
-	Excused bool // see Failure.Excused
+	Excused bool // the restart strategy must not count this failure (Failure.Excused)
 }
 
 // CheckpointCompleted reports that the job has completed a checkpoint, and that the next one is due
-// at NextDue. Until then, the restart strategy counts the time that the job runs as progress.
+// at NextDue. The restart strategy may forget old failures once a job has made progress for long
+// enough. The job's running time counts as progress only up to NextDue (see endRun).
 type CheckpointCompleted struct{ NextDue time.Time }
 
-// RestartNow restarts a region because the cause of its failures was removed. No region waits for
-// the end of its back-off, and the restart strategy forgets the failures so far.
+// RestartNow restarts the region with the index Region, because the cause of its failures was
+// removed, for example by skipping a record. The event also ends the back-off of all regions, and
+// makes the restart strategy forget the failures so far.
 type RestartNow struct {
 	Region int
 	Reason string
@@ -169,8 +179,10 @@ type RestartNow struct {
 // state that the JobTerminal effect asked to persist.
 type ResultPersisted struct{ State JobState }
 
-// Rescale changes the job's parallelism to that of Graph, which must be built from the same plan.
-// The response is RescaleReady or RescaleFailed, or Rescaled if nothing needs to change.
+// Rescale changes the job's parallelism to that of the job graph in the field Graph, which must be
+// built from the same plan as the current job graph. The response is RescaleReady or RescaleFailed,
+// or Rescaled if nothing needs to change. If all regions are down, no RescaleReady is emitted, and
+// Rescaled follows when the job runs with the new parallelism.
 type Rescale struct {
 	Graph *job.Graph
 	// Fewer, if true, lets the job run with fewer slots than Graph needs. The job scales up when
@@ -185,20 +197,23 @@ type Rescale struct {
 // enough of the state, or that the job should wait for them no longer.
 type Preloaded struct{}
 
-// PrepareHandOver prepares an upgrade, in which the job hands its state over to a successor. The
-// job gets the slots that the successor needs, and has the state preloaded there. Graph is the
-// job's own plan with the successor's parallelism. The response is HandOverReady. The job keeps
-// these slots until it ends, or until AbandonChange.
+// PrepareHandOver prepares an upgrade, in which the job hands its state over to a successor job.
+// While the job keeps running, it acquires the slots that the successor needs, and the workers in
+// those slots preload the state. The field Graph is the job graph of the current program, but with
+// the successor's parallelism. The response is HandOverReady. The job keeps these slots until it
+// ends, or until AbandonChange.
 type PrepareHandOver struct {
 	Graph    *job.Graph
-	Deadline time.Time // as in Rescale
+	Deadline time.Time // when the hand-over should be complete; zero means no preload
 }
 
-// ShortenHandOver gives the hand-over in progress an earlier deadline.
+// ShortenHandOver sets an earlier deadline for the hand-over of the job's state to a successor,
+// which PrepareHandOver has begun. A later deadline is ignored.
 type ShortenHandOver struct{ Deadline time.Time }
 
-// AbandonChange gives up the hand-over in progress if HandOver is set. Otherwise it gives up the
-// rescale in progress, unless RescaleReady has been emitted.
+// AbandonChange cancels the preparation of an upgrade or of a rescale. If the field HandOver is
+// set, it cancels the hand-over that PrepareHandOver has begun. Otherwise it cancels the rescale in
+// progress. A rescale can't be cancelled any more once RescaleReady has been emitted.
 type AbandonChange struct{ HandOver bool }
 
 // RescaleNow is the response to RescaleReady. The job stops and restarts from its newest

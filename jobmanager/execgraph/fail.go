@@ -63,12 +63,14 @@ func (s *step) stopRegion(r *region, reason string) {
 	s.maybeStopped(r)
 }
 
-// endRun is called when a job stops running with all its subtasks. It tells the restart strategy
-// for how long the job has made progress, so that the strategy can forget old failures.
+// endRun is called when a region stops, which ends the period in which all subtasks of the job were
+// running. It tells the restart strategy for how long the job has made progress, so that the
+// strategy can forget old failures.
 //
-// Running time counts only until a checkpoint is overdue, and not at all if the job has completed
-// no checkpoint since its restart. Such a job restarts from the same state and may fail at the same
-// record, and a long replay would otherwise reset its failure count each time.
+// Running time counts as progress only until a checkpoint is overdue, and not at all if the job has
+// completed no checkpoint since its restart. A job that completes no checkpoint restarts from the
+// same state, and may fail at the same record. If its running time counted, a long replay up to
+// that record would reset the failure count each time.
 func (s *step) endRun() {
 	if !s.checkpointDue.IsZero() {
 		s.cfg.Restart.Ran(&s.history, min(s.now.Sub(s.runningSince), s.checkpointDue.Sub(s.runningSince)))
@@ -98,8 +100,8 @@ func (s *step) stopStuck(r *region) {
 
 // maybeStopped moves a stopping region to its next phase once none of its attempts is live. The
 // next phase is regionBackoff if the job is still active, and regionStopped otherwise. A region
-// never skips this wait, because a new attempt would run beside an old one that still writes to a
-// sink (I2).
+// always waits for its live attempts to end, because otherwise a new attempt would run beside an
+// old one that still writes to a sink (I2).
 func (s *step) maybeStopped(r *region) {
 	if r.phase != regionStopping || r.live > 0 {
 		return
@@ -132,9 +134,11 @@ func (s *step) maybeStopped(r *region) {
 // after another. If each counted, a single fault could use up all restarts of a job (I59).
 const incidentWindow = time.Second
 
-// linkWindow replaces incidentWindow for a failed data connection that shares a TaskManager with
-// another failed connection, or with a lost process. It is longer because each region has its own
-// connections, whose deadlines expire at different times.
+// linkWindow is used instead of incidentWindow when a data connection has failed. That failure and
+// another one count as one if they occur within linkWindow, they involve the same TaskManager, and
+// the other failure is a failed connection or a lost process. linkWindow is longer than
+// incidentWindow because each region has its own connections, whose deadlines expire at different
+// times.
 const linkWindow = 10 * time.Second
 
 // scheduleRestart sets the end of the back-off for a region that has stopped. It fails the job if
@@ -186,7 +190,8 @@ const idleWorkerRestartDelay = time.Second
 
 // nextRestart returns the delay that the restart strategy sets for the next restart, or false if
 // the job must fail. The strategy does not apply to the standby job of a blue/green upgrade: such a
-// job has not run any subtasks yet, so it simply replaces a lost worker.
+// job has not run any subtasks yet, so it simply replaces a lost worker. Nor does the strategy
+// apply to an excused or a repeated failure (see Failure).
 func (s *step) nextRestart(r *region) (delay time.Duration, ok bool) {
 	if s.standbyJob {
 		return idleWorkerRestartDelay, true
@@ -212,9 +217,10 @@ func (s *step) joinsIncident(r *region) bool {
 		(endsAt(r.cause, in.cause, in.lost) || endsAt(in.cause, r.cause, r.lost)) && apart < linkWindow
 }
 
-// endsAt reports whether link is a failed data connection that shares a TaskManager with the
-// failure other. The failure other counts only if it is a failed connection too, or if lost is
-// true, which means that a process was lost.
+// endsAt reports whether the failure in link is a failed data connection, and one of its two ends
+// is at a TaskManager that is involved in the second failure (the parameter other). The second
+// failure must be a failed connection too, or the loss of a process. The caller indicates such a
+// loss with the parameter lost.
 func endsAt(link, other Failure, lost bool) bool {
 	if link.Peer == "" || other.Peer == "" && !lost {
 		return false
@@ -274,8 +280,9 @@ func (s *step) maybeTerminal() {
 }
 
 // resultPersisted moves the job to its terminal state, stops its workers and releases its slots.
-// That must wait for the write. If the leader died with the workers stopped and the result not
-// persisted, its successor would restart a job that users have seen end (I6).
+// These steps must wait until the job's result has been written to the HA store. If the leader died
+// with the workers stopped and the result not persisted, the next leader would restart the job,
+// although users have already seen it end (I6).
 func (s *step) resultPersisted(e ResultPersisted) {
 	if s.Graph.state.Terminal() {
 		return

@@ -180,8 +180,8 @@ type region struct {
 	vertices     []job.VertexID
 	phase        regionPhase
 	backoffUntil time.Time
-	// knownRunning counts, while the region is deploying, how many of its executions are known to
-	// run, starting from the first one. maybeRunning resumes its scan there.
+	// knownRunning is used while the region is deploying. The first knownRunning executions of the
+	// region are known to run, so maybeRunning resumes its scan after them.
 	knownRunning int
 	live         int // number of live attempts
 	attempts     int // number of deployments, including those by earlier leaders
@@ -193,10 +193,11 @@ type region struct {
 	// reset to zero once these workers have been told to stop.
 	stopDeadline time.Time
 	lost         bool    // the current failure involves a lost process
-	planned      bool    // stopped for a rescale or takeover, not by a failure
+	planned      bool    // the region was stopped on purpose (such as a rescale), not by failure
 	fatal        bool    // restarting will not help
 	cause        Failure // the current failure
-	// failedIn is the value of Graph.steps when the region failed.
+	// failedIn is the value of Graph.steps when the region failed. Regions that fail in the same call
+	// of Step belong to the same incident.
 	failedIn uint64
 	failedAt time.Time
 	incident int // number of the last incident that the region joined
@@ -253,13 +254,14 @@ type Failure struct {
 	Seen    time.Time      // last heartbeat of the lost TaskManager; zero if unknown
 	Subtask *job.SubtaskID // nil unless a single subtask failed
 	UID     string         // uid of the operator that failed, if known
-	// TaskManager is where the failure happened. If Subtask is nil, all subtasks on this
-	// TaskManager were lost.
+	// TaskManager is where the failure happened, or "" if the failure concerns no particular
+	// TaskManager. If TaskManager is set and Subtask is nil, the job's worker there was lost, with any
+	// subtasks that ran in it.
 	TaskManager string
 	Host        string // host of the TaskManager
 	Cause       string // a description in one line
 	Detail      string // stack trace, or one line for each of several causes
-	Note        string // what the diagnosis knows about the record that caused the failure
+	Note        string // what package diagnosis knows about the record that caused the failure
 	Peer        string // if a data connection has failed: the TaskManager at its other end
 	// Local is set if the fault may be limited to one process: a data connection has failed, or a
 	// worker has not started or not responded. Another TaskManager on the same host may then still
@@ -268,11 +270,13 @@ type Failure struct {
 	// Stalled is set if a data connection, or the start of a worker, has made no progress within its
 	// deadline.
 	Stalled bool
-	// Excused is set if the failure must not count against the restart strategy, as while the
-	// diagnosis replays a suspected record. The region then restarts immediately.
+	// Excused is set if the failure must not count against the restart strategy. For example, package
+	// diagnosis excuses failures while it replays the input to find the record at which the job keeps
+	// failing. After an excused failure the region restarts immediately.
 	Excused bool
 	// Repeated is set by the graph if Config.SameFault says that the previous failure had the same
-	// cause. Like an excused failure, a repeated one does not count against the restart strategy.
+	// cause. Like an excused failure, a repeated one does not count against the restart strategy, and
+	// its region restarts immediately.
 	Repeated bool
 	// Others lists subtask failures that resulted from this one, or occurred while the region was
 	// stopping.
@@ -284,12 +288,14 @@ type Config struct {
 	Epoch     uint64 // epoch of this leader
 	WorkerIDs uint64 // new workers get ids above this number
 	Restart   job.RestartPolicy
-	// SameFault, if set, reports whether a failure has the same cause as the previous one, so that the
-	// restart strategy does not count it.
+	// SameFault, if set, reports whether the failure next has the same cause as the failure previous.
+	// If so, the restart strategy does not count the second failure.
 	SameFault func(previous, next Failure) bool
-	// StateAtRisk, if set, reports whether the running subtasks may have state that no restorable
-	// checkpoint has. The graph then stops no running region on its own initiative (I53). The caller
-	// must send a Tick when the risk has ended, so that a postponed move continues.
+	// StateAtRisk, if set, reports whether a restart might lose state, because the running subtasks
+	// may hold state that can't be recovered from any restorable checkpoint. While that is so, the
+	// graph stops no running region for a move or a rescale that has no checkpoint (I53). The caller
+	// must send a Tick when the risk has ended, so that a postponed move to other TaskManagers
+	// continues.
 	StateAtRisk func() bool
 	// StateBytes, if set, returns the size of the keyed state of each vertex. The graph uses the sizes
 	// to place subtasks where most of their state is.
@@ -298,8 +304,9 @@ type Config struct {
 	CanPreload bool
 	// Copies says that the job keeps standby copies of its state on other TaskManagers.
 	Copies bool
-	// CopiesPause is how long the job makes no new standby copy after a takeover, and updates none
-	// after a failure. The default is 10 s.
+	// CopiesPause is the length of two pauses in the work on standby copies. After a takeover by a new
+	// leader, the job makes no new copy for this time. After a failure, the job does not update its
+	// existing copies for this time either. The default is 10 s.
 	CopiesPause time.Duration
 	// ConfirmTimeout is how long workers have to confirm that they know this leader. The default is
 	// 5 s.
@@ -360,7 +367,7 @@ type Graph struct {
 	attempt      uint32
 	restarts     int
 	resumed      bool // an earlier leader has deployed the job
-	standbyJob   bool // acquire slots and workers, but deploy nothing until Promote
+	standbyJob   bool // the new job of an upgrade, which deploys nothing until Promote
 	history      job.RestartHistory
 	failure      Failure // the latest failure, or the one that ended the job
 
@@ -369,8 +376,10 @@ type Graph struct {
 	roundRegions      []*region
 	slotsMissingSince time.Time // zero if no slot is missing
 	slotsReported     bool      // the lack of slots has been reported as a failure
-	// slotsUnconfirmed is true from the end of a takeover until the slot pool grants the slots that
-	// the job had under the previous leader. The pool may have given some of them to another job.
+	// slotsUnconfirmed is set at the end of a takeover in which some region must restart. It stays set
+	// until the new leader's slot pool responds to the request for the slots that the job had under
+	// the previous leader. No region is deployed meanwhile, because the pool may have given some of
+	// those slots to another job.
 	slotsUnconfirmed bool
 	requests         uint64 // number of RequestSlots emitted
 	// currentRequest is the Number of the RequestSlots whose responses are accepted, or 0.
@@ -421,9 +430,9 @@ func New(cfg Config, s Start) *Graph {
 	return g
 }
 
-// Continue makes the job's incarnation and attempt numbers start above the given incarnation, which
-// is that of the snapshot from which the job starts. File names contain these numbers, so the
-// numbers must not be reused. Call Continue before sending Schedule.
+// Continue makes the job's incarnation and attempt numbers start above the given incarnation. The
+// caller passes the incarnation that wrote the snapshot from which the job starts. File names
+// contain these numbers, so the numbers must not be reused. Call Continue before sending Schedule.
 func (g *Graph) Continue(after job.Incarnation) {
 	g.incarnation = max(g.incarnation, after)
 	g.attempt = max(g.attempt, uint32(after)) // attempts and incarnations increase together
@@ -518,8 +527,9 @@ func (g *Graph) RunsOn(taskManager string) bool {
 	return false
 }
 
-// DeployingSince returns the time of the oldest deployment whose subtasks do not all run yet, or
-// zero.
+// DeployingSince looks at the regions that have been deployed, but whose subtasks do not all run
+// yet. It returns the earliest time at which one of these regions was deployed, or zero if there is
+// no such region.
 func (g *Graph) DeployingSince() (since time.Time) {
 	for _, r := range g.regions {
 		if r.phase == regionDeploying && (since.IsZero() || r.deployedAt.Before(since)) {
@@ -535,10 +545,10 @@ type Location struct {
 	Subtasks []job.SubtaskID
 }
 
-// Locations returns the worker of each subtask, for a Deploy. The result follows from the slots and
-// not from the current attempts, because it must include the regions that are down. A worker
-// divides its memory among all subtasks that it may run, and the workers of earlier releases refuse
-// a Deploy that locates only a part of a region.
+// Locations returns the worker of each subtask, for a Deploy. The result is computed from the slots
+// and not from the current attempts, because it must include the regions that are down. There are
+// two reasons for that. A worker divides its memory among all subtasks that it may run. And the
+// workers of earlier releases refuse a Deploy that gives the locations of only a part of a region.
 func (g *Graph) Locations() (all []Location) {
 	index := map[string]int{}
 	for _, id := range g.graph.Subtasks() {

@@ -62,11 +62,13 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 	var hit []*region
 	var gone []job.SubtaskID
 	for _, r := range s.regions {
-		// An idle region fails too if it was waiting for this worker, so that the restart strategy sees a
-		// worker that never starts. That does not apply if the worker was killed because the subtasks of
-		// another region were stuck. The idle region then just waits for the next worker (I32).
+		// An idle region fails too if it was waiting for this worker. Otherwise the restart strategy
+		// would not count the failures of a worker that never starts. The exception is a worker that was
+		// killed because the subtasks of another region were stuck. The idle region then does not fail,
+		// and just waits for the next worker (I32).
 		touched := r.phase == regionIdle && len(exit.Stuck) == 0 && s.active() && s.hasSlotOn(r, w.TaskManager)
-		// Skip regions without live attempts: thousands of workers may exit one by one.
+		// A region without live attempts has no execution to fail. Skipping its scan saves time when
+		// thousands of workers exit one by one.
 		if r.live > 0 {
 			for _, x := range s.executionsOf(r) {
 				if x.State.Live() && x.TaskManager == w.TaskManager {
@@ -99,7 +101,9 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 	for _, r := range hit {
 		if r.phase == regionStopping && r.cause.Peer != "" && len(exit.Stuck) == 0 {
 			noticed = append(noticed, r)
-			if r.cause.Time.Before(f.Time) { // clients recognize one failure by its time, so keep the first
+			// Clients identify a failure by its time, so the root cause takes the time of the failure that
+			// was noticed first.
+			if r.cause.Time.Before(f.Time) {
 				f.Time = r.cause.Time
 			}
 		}
@@ -160,10 +164,10 @@ func (s *step) taskManagerLost(e TaskManagerLost) {
 	}
 }
 
-// taskManagerMissing handles a broken connection to a TaskManager. Acks from there may be lost, so
-// it tells the coordinator to abort the pending checkpoints of those executions. The executions
-// themselves keep running, because the data path does not need the leader, and the connection may
-// come back.
+// taskManagerMissing handles a broken connection to a TaskManager. The acks of the executions on
+// that TaskManager may be lost, so the coordinator is told to abort the pending checkpoints that
+// wait for them. The executions themselves keep running, because the data path does not need the
+// leader, and the connection may come back.
 func (s *step) taskManagerMissing(e TaskManagerMissing) {
 	var away []Execution
 	for _, r := range s.regions {
@@ -215,11 +219,12 @@ func (s *step) registered(e Registered) {
 // NotNeeded is the reason given for stopping a worker that runs none of the job's executions.
 const NotNeeded = "the job continues without this worker, or has ended"
 
-// confirmOrStopWorker decides about the worker w after its TaskManager has reconnected. If every
-// live execution that the graph expects in w is RUNNING and appears in reported, w is asked to
+// confirmOrStopWorker decides whether the job keeps the worker w after its TaskManager has
+// reconnected. The parameter reported has the executions that the TaskManager has reported. If
+// every live execution that the graph expects in w is RUNNING and was reported, w is asked to
 // confirm these executions. Otherwise a Deploy or a cancellation may have been lost with the
-// connection, and the graph would wait for its result for ever. It therefore stops w, and the exit
-// restarts the regions.
+// connection, and the graph would wait for the result of that command for ever. The graph therefore
+// stops w, and the worker's exit restarts the regions.
 func (s *step) confirmOrStopWorker(w *Worker, reported []Status) {
 	var run []Execution
 	for _, r := range s.regions {

@@ -47,14 +47,16 @@ func (s *step) maybeMove() bool {
 	if n == 0 || n > s.room || s.missingSlots() || !s.allRunning() {
 		return n > 0
 	}
-	// The move has no deadline of its own. The deadlines are those of the TaskManagers to leave.
+	// The timeout -1 means no limit, because the move has no deadline of its own. Only the deadlines
+	// of the TaskManagers that the job must leave apply (see preloadDeadline).
 	s.beginChange(rescaling{target: s.graph, own: true, deadline: job.PreloadDeadline(s.now, -1)}, n)
 	return true
 }
 
-// moveNow moves a job in which some region is not running. All regions share the job's slots, so it
-// stops the running regions first, unless that could lose state (I53). The result is true if
-// deployments must wait for the move.
+// moveNow moves the job off the TaskManagers that it should leave, without a checkpoint. It acts
+// only if some region is not running, because the job then can't complete a checkpoint. All regions
+// share the job's slots, so the running regions are stopped first. If that could lose state, the
+// move is postponed (I53). The result is true if deployments must wait for the move.
 func (s *step) moveNow() bool {
 	if s.change.phase != rescaleNone && s.change.phase != rescaleDeploying || s.now.Before(s.awaitsStartUntil()) {
 		return false

@@ -25,15 +25,16 @@ func (g *Graph) stateBytes() []uint64 {
 	return g.cfg.StateBytes()
 }
 
-// affinities returns, for each subtask index of target, how much of its state is on which
-// TaskManager in the plan now. The largest amounts come first. All vertices share the slots, so
-// each vertex is weighted by the size of its state.
+// affinities returns how much of the state of each subtask index of target is on each TaskManager.
+// The parameter now says where the state is at present, and sizes has the size of each vertex's
+// state. The largest amounts come first. The subtasks of all vertices with one index share a slot,
+// so their amounts are added up, and each vertex is weighted by the size of its state.
 func affinities(now Plan, target *job.Graph, sizes []uint64) []affinity {
 	if now.Graph == nil {
 		return nil
 	}
 	var all []affinity
-	known := map[affinity]int{} // positions in all, by index and TaskManager
+	known := map[affinity]int{} // maps a subtask index and a TaskManager to a position in the slice all
 	for v, size := range sizes {
 		before, after := now.Graph.Vertices[v].Parallelism, target.Vertices[v].Parallelism
 		for i, j := 0, 0; size > 0 && i < before && j < after; {
@@ -57,9 +58,10 @@ func affinities(now Plan, target *job.Graph, sizes []uint64) []affinity {
 	return all
 }
 
-// arrange assigns the job's slots and the spare ones to the subtask indexes of target. The result
-// has the slot of each index, which is empty if there are too few, followed by the slots that are
-// left over.
+// arrange assigns slots to the subtask indexes of target. It chooses among the job's slots and
+// those in spare, which were requested in addition for a rescale or a move. Element i of the result
+// is the slot for index i, or the zero Slot if there are too few slots. Any slots that are left
+// over follow at the end.
 //
 // An index prefers the TaskManager that has most of its state, because less must then be
 // downloaded. Its next choices are the TaskManager of a standby copy, its current slot, and any

@@ -7,22 +7,25 @@ import (
 	"github.com/weirstream/weir/internal/cluster/job"
 )
 
-// This file has the phases in which a job keeps running while the hosts of its next deployment
-// download their state. Without them, the job's output would pause for the whole download. The
-// graph only says where the subtasks are going to run, and by when. Package preload decides what
-// the workers download, and when that is enough.
+// This file implements the preload, in which a job keeps running while the hosts of its next
+// deployment download the job's state. Without the preload, the job's output would pause for the
+// whole download. The graph only says where the subtasks are going to run, and by when. Package
+// preload decides what the workers download, and when they have downloaded enough.
 
 const (
-	// maxSpareLosses is how often a spare slot or its worker may be lost before the job gives up the
-	// preload. The job then moves, and downloads its state afterwards.
+	// maxSpareLosses limits how many times a preload is interrupted because one of the additional
+	// slots of the change, or its worker, is lost. At this limit the job gives up the preload. It then
+	// moves, and downloads its state afterwards.
 	maxSpareLosses = 3
-	// maxStartWait is how long the graph waits for a job that has just been redeployed to run, if the
-	// job must leave another TaskManager. A running job can preload its state for that move, so the
-	// short wait is worthwhile.
+	// maxStartWait applies when a job has just been redeployed, and must already leave another
+	// TaskManager. It is how long the graph waits for the job to reach RUNNING before it moves the job
+	// again. Only a running job can preload its state for that move, so the short wait is worthwhile.
 	maxStartWait = 5 * time.Second
 )
 
-// Plan is where the subtasks of the next deployment are going to run.
+// Plan is a job graph together with a slot for each subtask index. It describes where the subtasks
+// run now (Graph.Plan), where they are going to run (Graph.Preloading), or where their standby
+// copies are (Graph.Copies).
 type Plan struct {
 	Graph *job.Graph
 	Slots []Slot
@@ -33,8 +36,9 @@ type Plan struct {
 // Plan returns the job's present graph and slots. The slots must not be changed.
 func (g *Graph) Plan() Plan { return Plan{Graph: g.graph, Slots: g.slots} }
 
-// Preloading returns the deployment for which state should be preloaded, until the graph gets
-// Preloaded. ok is false if no preload is in progress.
+// Preloading returns the next deployment, for which the workers should preload the state. ok is
+// false if no preload is in progress. A preload ends at the latest when the graph receives the
+// event Preloaded.
 func (g *Graph) Preloading() (p Plan, ok bool) {
 	c := &g.change
 	if c.phase != rescalePreloading || g.state.Terminal() {
@@ -46,7 +50,8 @@ func (g *Graph) Preloading() (p Plan, ok bool) {
 // Changing reports whether a rescale, a move or a hand-over is in progress.
 func (g *Graph) Changing() bool { return g.change.phase != rescaleNone && !g.state.Terminal() }
 
-// HandsOver reports whether the job prepares or holds slots for its successor.
+// HandsOver reports whether the job is preparing or holding slots for the job that succeeds it in
+// an upgrade (see PrepareHandOver).
 func (g *Graph) HandsOver() bool { return g.Changing() && g.change.handOver }
 
 // Moving reports whether the job has got all slots for a rescale, a move or a hand-over, and has
@@ -58,14 +63,17 @@ func (g *Graph) Moving() bool {
 // StartDuration returns the time from the last deployment of a region until all its subtasks ran.
 func (g *Graph) StartDuration() time.Duration { return g.startDuration }
 
-// planSlots records the slots in which the target of the change would be deployed now.
+// planSlots computes in which slot each subtask of the change's target graph would run, given the
+// slots that the job has at present. It stores the result in rescaling.slots.
 func (s *step) planSlots() {
 	c := &s.change
 	c.slots = s.arrange(c.target, c.spare, c.sizes)[:c.target.Slots()]
 }
 
-// preloadDeadline returns the earliest of the deadline of the change and the deadlines of the
-// TaskManagers that wait for the job to leave. The result is zero if any of them allows no preload.
+// preloadDeadline returns the time by which the change in progress must be complete. The change has
+// its own deadline, and so has each TaskManager that waits for the job to leave it. The result is
+// the earliest of these deadlines. A zero deadline allows no preload, so the result is zero if any
+// deadline is zero.
 func (g *Graph) preloadDeadline() time.Time {
 	deadline := g.change.deadline
 	if len(g.leave) == 0 {
@@ -108,7 +116,7 @@ func (s *step) supervisePreload() {
 	unfit := len(s.toLeave(c.spare))
 	missing := c.target.Slots() - (len(s.slots) - leaving) - len(c.spare)
 	switch {
-	case c.own && !c.handOver && leaving == 0 && sameParallelism(c.target, s.graph): // the drain was undone
+	case c.own && !c.handOver && leaving == 0 && sameParallelism(c.target, s.graph): // the job no longer has to leave any TaskManager
 		s.abandonChange()
 	case c.own && unfit > s.room:
 		s.abandonChange()
@@ -130,7 +138,9 @@ func (g *Graph) lacksWorker(slot Slot) bool {
 	return w == nil || !w.Ready
 }
 
-// endPreload lets the change continue with the state that has arrived.
+// endPreload stops waiting for downloads, and lets the change continue with as much state as the
+// next hosts have downloaded so far. It emits HandOverReady for a hand-over, and RescaleReady
+// otherwise.
 func (s *step) endPreload() {
 	c := &s.change
 	if c.handOver {
@@ -143,7 +153,8 @@ func (s *step) endPreload() {
 	s.advanceRescale()
 }
 
-// abandonChange gives up a change that has not stopped the job, and releases its slots and workers.
+// abandonChange gives up a rescale, move or hand-over for which the job has not been stopped yet.
+// It releases the slots and workers that were acquired for that change.
 func (s *step) abandonChange() {
 	c := s.change
 	if c.handOver && c.phase != rescaleReserved {
@@ -172,7 +183,8 @@ func (s *step) awaitsStartUntil() time.Time {
 	return until
 }
 
-// prepareHandOver begins to get the slots and the state that the job's successor needs.
+// prepareHandOver begins to prepare an upgrade. The job acquires the slots that its successor job
+// needs, so that the workers in those slots can preload the state.
 func (s *step) prepareHandOver(e PrepareHandOver) {
 	if c := s.change; c.own && c.interruptible() {
 		s.abandonChange()

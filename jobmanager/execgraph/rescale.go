@@ -38,17 +38,19 @@ var rescalePhaseNames = [...]string{"none", "preparing", "preloading", "reserved
 // String returns the name of the phase in test transcripts.
 func (p rescalePhase) String() string { return rescalePhaseNames[p] }
 
-// rescaling is a change of parallelism in progress.
+// rescaling is the state of the change in progress. A change is a rescale, a move to other
+// TaskManagers, or the preparation of a hand-over to the job's successor in an upgrade. The slots
+// that the job requests for a change, in addition to its current ones, are called spare slots.
 type rescaling struct {
 	phase  rescalePhase
 	target *job.Graph
 	before *job.Graph // the previous Graph.wanted, restored if the rescale fails
 	own    bool       // started by the graph itself, to use free slots or leave a TaskManager
 	fewer  bool       // accept fewer slots than the target needs
-	since  time.Time  // when the preparation began, or the graph was replaced
+	since  time.Time  // when the preparation began; in rescaleDeploying, when that phase began
 	spare  []Slot     // slots requested in addition to the current ones
-	// retryAt is the earliest time for the next start of a worker in a spare slot, after one has
-	// failed.
+	// retryAt is set when a worker has failed to start during the preparation. It is the earliest time
+	// at which another worker may be started in a spare slot.
 	retryAt time.Time
 	// keepsOldSlots is true while the job still holds the slots and workers of its previous
 	// parallelism.
@@ -58,10 +60,13 @@ type rescaling struct {
 	// placement would then change while state is being downloaded for it.
 	sizes       []uint64
 	slots       []Slot    // during the preload: the slots in which the target will run
-	deadline    time.Time // of the request; zero if the request wants no preload
+	deadline    time.Time // when the change should be complete; zero means no preload
 	spareLosses int       // how often a spare slot or its worker was lost during the preload
 	handOver    bool      // the target is for the job's successor, so this job never deploys it
-	leaving     int       // in rescaleReserved: how many slots the job had to leave when that phase began
+	// leaving is used in the phase rescaleReserved. It is the number of the job's slots that were on
+	// drained or blocked TaskManagers when that phase began. If more slots are affected later,
+	// superviseHandOver abandons the hand-over.
+	leaving int
 }
 
 // interruptible reports whether the change can still be abandoned.
@@ -81,7 +86,8 @@ func (s *step) beginChange(c rescaling, spare int) {
 	}
 }
 
-// rescale starts a requested rescale. It supersedes a rescale that the graph started itself.
+// rescale starts a rescale that a Rescale event has requested. The new rescale supersedes any
+// change that is still being prepared, such as a rescale that the graph has started itself.
 func (s *step) rescale(e Rescale) {
 	if s.Graph.state.Terminal() || s.terminalRequested {
 		return
@@ -133,9 +139,9 @@ func (s *step) advanceRescale() {
 	case rescaleReserved:
 		s.superviseHandOver()
 	case rescaleReady:
-		// The checkpoint that should precede the stop can't complete if a region is down, or if a region
-		// is stuck in its start on a TaskManager that the job must leave. The job then stops without it,
-		// unless that could lose state (I53).
+		// The job normally takes a checkpoint before it stops for the rescale. That checkpoint can't
+		// complete if a region is down, or if a region is stuck while it starts on a TaskManager that the
+		// job must leave. The job then stops without the checkpoint, unless that could lose state (I53).
 		noCheckpoint := s.anyRegionDown() || !s.allRunning() && len(s.toLeave(s.slots)) > 0
 		if noCheckpoint && !s.stopLosesState() {
 			s.change.phase = rescaleStopping
@@ -152,7 +158,9 @@ func (s *step) advanceRescale() {
 func (s *step) prepareRescale() {
 	c := &s.change
 	if c.handOver && (!s.allRunning() || !c.retryAt.IsZero() || !s.now.Before(c.deadline)) {
-		s.abandonChange() // the successor then gets its slots and workers when it starts
+		// The hand-over can't be prepared: a region is not running, a worker has failed to start, or the
+		// deadline has passed. The successor job gets its slots and workers when it starts instead.
+		s.abandonChange()
 		return
 	}
 	s.replaceSpares()
@@ -243,7 +251,9 @@ func (s *step) stopForRescale() { s.stopPlanned(s.change.reason(s.graph)) }
 func (s *step) stopPlanned(reason string) {
 	if s.round == roundPersisting {
 		for _, r := range s.roundRegions {
-			r.planned = true // the abandoned round has counted this restart, so don't count it again
+			// snapshotReady has already counted this restart for the round that is abandoned here. Marking
+			// the region as planned keeps the next round from counting the restart again.
+			r.planned = true
 		}
 	}
 	s.round, s.roundRegions = roundNone, nil
@@ -274,8 +284,9 @@ func (s *step) replaceGraph() {
 	if s.slotsMissingSince = (time.Time{}); s.missingSlots() {
 		s.slotsMissingSince = s.now
 	}
-	// The new graph cannot be deployed until slots are requested again. Release the old slots now
-	// instead of after the deployment.
+	// The old slots are normally released after the deployment. But here slots are missing or
+	// unconfirmed, so the new job graph can't be deployed without another request for slots.
+	// releaseOldSlots sends that request, and so it is called now.
 	if s.missingSlots() || s.slotsUnconfirmed {
 		s.releaseOldSlots()
 	}

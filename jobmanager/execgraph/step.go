@@ -139,8 +139,9 @@ func (s *step) schedule() {
 // ---- slots and workers ----
 
 // slotsGranted fills the job's missing slots from the response to the current request. After a
-// takeover, the pool may have given some of the job's previous slots to another job. The first
-// response then also replaces every slot in which no subtask is running.
+// takeover, the new leader's slot pool may have given some of the job's previous slots to another
+// job. The first response after a takeover (see slotsUnconfirmed) therefore also overwrites every
+// slot in which no subtask is running.
 func (s *step) slotsGranted(e SlotsGranted) {
 	// The response to an earlier request may name slots on a TaskManager that has been lost since.
 	if e.Number != s.currentRequest {
@@ -158,7 +159,9 @@ func (s *step) slotsGranted(e SlotsGranted) {
 	s.copiesGranted(e)
 	s.free, s.leave, s.leaveBy, s.room = e.Free, e.Leave, e.LeaveBy, e.Room
 	if c := s.change; c.handOver && c.phase == rescalePreparing && slices.Contains(c.spare, Slot{}) {
-		s.abandonChange() // an upgrade does not wait for slots before it stops the job
+		// The pool has not granted all slots for the successor of an upgrade. An upgrade does not wait
+		// for slots, so it stops the job without this preparation.
+		s.abandonChange()
 	}
 }
 
@@ -193,7 +196,8 @@ func (s *step) taskManagers() ([]string, map[string]int) {
 func (s *step) workerStarted(e WorkerStarted) {
 	w := s.workers[e.TaskManager]
 	if w == nil || w.ID != e.ID {
-		// The StartWorker command was in flight while the TaskManager was lost and came back.
+		// The graph does not know this worker. The StartWorker command was still in flight when the
+		// TaskManager was declared lost, and the TaskManager has started the worker after coming back.
 		s.emit(StopWorker{TaskManager: e.TaskManager, ID: e.ID, Reason: "the job does not need this worker any more"})
 		return
 	}
@@ -204,7 +208,9 @@ func (s *step) workerStarted(e WorkerStarted) {
 // ensureWorkers starts a worker on each of the job's TaskManagers that has none, and reports
 // whether all workers are ready.
 func (s *step) ensureWorkers() (ready bool) {
-	if s.waitsForWorkers() { // fast path: thousands of workers may report ready one by one
+	// Thousands of workers may report ready one by one, and each report leads here. This fast path
+	// avoids sorting the TaskManagers for each of them.
+	if s.waitsForWorkers() {
 		return false
 	}
 	names, count := s.taskManagers()
@@ -336,8 +342,8 @@ func (s *step) requestSlots() {
 }
 
 // maybeShrink lowers the job's parallelism to the number of available slots, because starting with
-// fewer slots is better than not starting. It never lowers a parallelism that the program set
-// explicitly, and it does nothing unless all regions are down.
+// fewer slots is better than not starting. The function never lowers a parallelism that the program
+// has set explicitly. It does nothing unless all regions are down, which means idle or in back-off.
 func (s *step) maybeShrink() {
 	if !s.allDown() || s.free < 1 || s.free >= len(s.slots) || s.round != roundNone {
 		return
@@ -388,9 +394,10 @@ func (s *step) snapshotReady(e SnapshotReady) {
 
 func (s *step) currentAttempt() job.Attempt { return job.Attempt{Epoch: s.cfg.Epoch, N: s.attempt} }
 
-// checkRound reports whether the regions of the current round can still be deployed. A round waits
-// for two responses, and a slot or a worker may be lost meanwhile. checkRound then abandons the
-// round, and advance starts a new one later.
+// checkRound reports whether the regions of the current deployment round can still be deployed. A
+// round waits first for SnapshotReady and then for IncarnationPersisted, and a slot or a worker may
+// be lost meanwhile. In that case checkRound abandons the round, and advance starts a new one
+// later.
 func (s *step) checkRound() bool {
 	ok := s.active() && !s.missingSlots()
 	for _, r := range s.roundRegions {
@@ -457,8 +464,8 @@ func (s *step) setExecutionState(x *Execution, to ExecutionState) {
 func (s *step) applyStatus(e Status) bool {
 	x := s.executions[e.Subtask]
 	if x == nil || x.Execution != e.Execution || !x.State.Live() {
-		// The report is from a replaced or ended attempt. Its failure must not restart the successor
-		// (I2).
+		// The report is from an attempt that was replaced or has ended. A failure of that attempt must
+		// not restart the subtask's current attempt (I2).
 		return false
 	}
 	r := s.regionOf(e.Subtask.Vertex)

@@ -24,8 +24,8 @@ import (
 type takeover struct {
 	deadline time.Time
 	// checkpointsRead is set once the leader has read the job's checkpoints. The takeover can't end
-	// earlier: a restart needs a checkpoint, and terminal decides whether FINISHED subtasks are
-	// adopted.
+	// earlier, for two reasons. A restart needs a checkpoint. And FINISHED subtasks are adopted only
+	// if the newest checkpoint is the job's final one (the field terminal).
 	checkpointsRead bool
 	terminal        bool     // the newest checkpoint is the job's final one
 	regions         []Region // the persisted deployment of each region
@@ -34,8 +34,9 @@ type takeover struct {
 	expected   map[string]int           // number of persisted executions on each of the job's TaskManagers
 	registered map[string]*registration // by TaskManager
 	portClosed map[string]bool          // unregistered TaskManagers whose workers have exited
-	// differs is set once a TaskManager's report deviates from the persisted deployment. In that
-	// case it may be clear that a region must restart before all TaskManagers have registered.
+	// differs is set once a TaskManager's report deviates from the persisted deployment. Such a report
+	// may already prove that a region must restart. So from then on maybeFinishTakeover evaluates the
+	// regions after every event, without waiting for all TaskManagers to register.
 	differs bool
 	// copiesBy is when the takeover stops waiting for reports of standby copies; see
 	// awaitsCopyReports. It is zero until that wait begins.
@@ -199,8 +200,9 @@ type regionOutcome struct {
 	fatal      bool     // restarting will not help
 }
 
-// evaluateRegion decides from the reports so far whether a region can be adopted. The result open
-// is true if the region cannot be adopted now, but a later report may change that.
+// evaluateRegion decides from the reports so far whether a region can be adopted. The second result
+// (open) is true if the decision is not final: the region cannot be adopted now, but a later report
+// may change that.
 //
 // A restart counts as a failure of the job only if a subtask has failed or a process is gone. If
 // the old leader merely died in the middle of a deployment or a cancellation, the restart strategy
@@ -278,8 +280,9 @@ func (s *step) evaluateRegion(r Region) (f regionOutcome, open bool) {
 }
 
 // lostPeer looks for the cause of the failure of x, a subtask whose connection to another worker
-// broke. If the other worker must have been on one of the region's TaskManagers that have not
-// registered, lostPeer returns a message that says so. Otherwise it returns "".
+// broke. If that worker is on none of the region's registered TaskManagers, and some TaskManagers
+// of the region have not registered, the worker was lost on one of the latter. lostPeer then
+// returns a message that names them. Otherwise it returns "".
 func (t *takeover) lostPeer(r Region, x Status) string {
 	peer, absent := x.Peer, map[string]bool{}
 	for _, id := range r.Subtasks {
@@ -364,9 +367,10 @@ func (t *takeover) fatalExit(r Region) string {
 	return ""
 }
 
-// rejectReason returns why the job cannot keep its worker on a TaskManager, or "" if it can. A
-// worker that runs any execution other than the persisted ones is rejected as a whole. That
-// execution belongs to a replaced attempt, which must not run beside its successor (I2).
+// rejectReason returns why the job cannot keep the worker that a TaskManager has reported, or "" if
+// it can. A worker is rejected as a whole if it runs an execution that is not in the persisted
+// deployment. Such an execution belongs to a replaced attempt, which must not run beside the
+// attempt that replaced it (I2).
 func (s *step) rejectReason(taskManager string) string {
 	t := s.takeover
 	r := t.registered[taskManager]
@@ -456,7 +460,8 @@ func (s *step) resume(regions []regionOutcome) {
 	var adopted []Execution
 	for i, f := range regions {
 		if len(f.executions) > 0 {
-			// Older HA metadata has no attempt count.
+			// HA metadata that an earlier release has written has no attempt count. A region with executions
+			// has been deployed at least once.
 			s.regions[i].attempts = max(1, s.regions[i].attempts)
 		}
 		for _, found := range f.executions {

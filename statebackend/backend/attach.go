@@ -21,8 +21,8 @@ import (
 //   - A file on the same file system is hard-linked into the list's folder. So is a copy in the
 //     cache, which is then verified in the background.
 //   - A file in a pack is small, and is copied immediately.
-//   - Any other file is checked by its size and the digest of its tail. The cold tier reads it in
-//     its store until it has been copied in the background.
+//   - Any other file is checked by its size and the digest of its tail. Whichever job has written
+//     it, the cold tier reads it in its store until it has been copied in the background.
 //   - A run that was written without a cold tier is rewritten as SSTables, unless a preloader has
 //     done that.
 //
@@ -73,8 +73,8 @@ func appendFiles(all []restoredFile, e *entry, files []*coldFile) []restoredFile
 	return all
 }
 
-// filesAs returns the files of e that have keys of the subtask. Their local paths are in the list's
-// folder, and are derived from id.
+// filesAs returns those files of the run e that have keys of the subtask. It gives each file the
+// local path that a run named id would have in the list's folder, but creates no file.
 func (l *List) filesAs(e *entry, id string) []*coldFile {
 	return l.coldFiles(e.run, func(n int) string { return filepath.Join(l.o.Dir, run.FileName(id, n)) })
 }
@@ -87,8 +87,8 @@ func movedTo(r run.Run, files []*coldFile) run.Run {
 	return r
 }
 
-// parallelFiles is the number of files that a list opens at the same time: each costs a round trip
-// to a remote store.
+// parallelFiles is the number of restored files that a list opens or downloads at the same time.
+// The files are handled in parallel because opening each one costs a round trip to a remote store.
 const parallelFiles = 16
 
 // eachFile calls f for all files, several at a time, until a call fails.
@@ -109,7 +109,9 @@ func eachFile[F any](files []F, f func(F) error) error {
 	return cmp.Or(errs...)
 }
 
-// attach links a file of a restored run to its path, or begins to fetch it.
+// attach makes c, a file of the restored run e, readable for the cold tier. It hard-links the file
+// to c.path if it can, and otherwise begins a fetch. A file in a pack is downloaded completely
+// before attach returns, unless the cache has a copy.
 func (l *List) attach(ctx context.Context, e *entry, c *coldFile) error {
 	if l.link(e, c) {
 		return nil
@@ -160,8 +162,8 @@ func (l *List) copyRuns(ctx context.Context, runs []*entry, name func(i int) str
 	})
 }
 
-// copyRestored copies the restored runs that are in a remote store, so that neither loading nor
-// merges read them there.
+// copyRestored copies the restored runs that are in a remote store to the list's folder. The
+// loading of their entries and later merges then read the local copies instead of the store.
 func (l *List) copyRestored(ctx context.Context) error {
 	runs := slices.DeleteFunc(l.copyEntries(), func(e *entry) bool { return e.run.Inline != nil || !l.isRemote(e.base) })
 	copies, err := l.copyRuns(ctx, runs, func(i int) string { return fmt.Sprint("copy-", i) })
@@ -171,16 +173,18 @@ func (l *List) copyRestored(ctx context.Context) error {
 	return err
 }
 
-// setCopy makes merges read e from r, its verified copy in the list's folder. It does nothing if
-// the store of e is on the same device, where reading is just as fast.
+// setCopy records r as the verified copy of the run e in the list's folder, so that merges read r
+// instead of the store. It does nothing if the store of e is on the same device as that folder,
+// because reading the store is then just as fast.
 func (l *List) setCopy(e *entry, r run.Run) {
 	if l.isRemote(e.base) {
 		e.copy.Store(&entry{run: r, local: true})
 	}
 }
 
-// preferLinks makes merges read the runs of another job from the cold tier's local files. A full
-// snapshot then succeeds even if that job's folder has been deleted.
+// preferLinks applies to runs that were restored from the snapshot of another job. It makes merges
+// read them from the cold tier's local files, instead of from that job's folder. A snapshot that
+// merges all runs (Snapshot.MakeFull) then succeeds even if that folder has been deleted.
 func (l *List) preferLinks(runs []*entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -18,8 +18,9 @@ type Options struct {
 	// Cold allows entries to leave memory for the cold tier. Otherwise all state must fit into
 	// Table.Budget.
 	Cold bool
-	// LoadLimit is the total size of the restored runs, in bytes, up to which Restore loads them into
-	// memory although there is a cold tier. The default is 8 MiB.
+	// LoadLimit applies only with a cold tier. If the restored runs together have more than LoadLimit
+	// bytes, Restore leaves their entries to the cold tier instead of loading them into memory. The
+	// default is 8 MiB.
 	LoadLimit int64
 	// Preloader has state that was preloaded for Restore, or is nil. Restore closes it.
 	Preloader *Preloader
@@ -36,12 +37,15 @@ type Backend struct {
 
 	// hand is the hand of the clock algorithm: the next bundle to evict.
 	hand int
-	// freedNothing counts the consecutive evictions that have freed no memory. A first round over all
-	// bundles may only clear the marks of recently used entries. If a second round frees nothing
-	// either, all entries are dirty and wait for a cut, so Advance stops asking to be called again.
+	// freedNothing counts the consecutive evictions of a bundle that have freed no memory. The clock
+	// algorithm spares an entry that was used recently, and only clears its mark, so one round over
+	// all bundles may free nothing. If a second round frees nothing either, all entries are dirty and
+	// can't be evicted until the pending cut is durable. Advance then no longer reports the eviction
+	// as work that is ready to be done.
 	freedNothing int
-	// evictedTo is the table's memory after the last eviction, or 0 if entries may be loaded again;
-	// see hasRoom.
+	// evictedTo is the table's memory in bytes after the last eviction. While it is not 0, Advance
+	// does not refill the table from the cold tier. hasRoom resets it to 0 once memory has shrunk to
+	// less than half of it.
 	evictedTo int64
 	expiry    expiry
 }
@@ -66,9 +70,10 @@ func New(o Options) (*Backend, error) {
 // Store returns the table with the state. The subtask declares its states in it before Restore.
 func (b *Backend) Store() *table.Store { return b.store }
 
-// Restore takes over the entries of this subtask's key groups from the runs of the old subtasks. It
-// lists the runs by reference, and loads their entries into memory or, if they are too large,
-// leaves them to the cold tier.
+// Restore takes over the entries of this subtask's key groups. The parameter from has the runs of
+// the subtasks that had those key groups in the restored snapshot. Restore puts these runs into the
+// run list by reference, and loads their entries into memory. If there is a cold tier and the runs
+// are too large, it leaves the entries to the cold tier instead.
 func (b *Backend) Restore(ctx context.Context, from []statebackend.Restored) error {
 	if err := b.cuts.Evolve(from); err != nil {
 		return err
@@ -86,7 +91,9 @@ func (b *Backend) Restore(ctx context.Context, from []statebackend.Restored) err
 		}
 	}
 	switch {
-	case !b.loadsUpFront(b.list.Bytes()): // even with preloaded entries, so that the preloaded files are taken over
+	case !b.loadsUpFront(b.list.Bytes()):
+		// The runs are too large to load, so the cold tier is opened. That is done even if the preloader
+		// has supplied all entries, because opening the tier takes over the preloaded files.
 		b.list.markUnverified()
 		if err := b.cold.Open(ctx); err != nil {
 			return err
@@ -129,9 +136,9 @@ func (b *Backend) Freeze(id stream.CheckpointID) (statebackend.Snapshot, error) 
 	return b.cuts.Freeze(id, false)
 }
 
-// FreezeLast is Freeze for the checkpoint of a stop. The job's output pauses until that checkpoint
-// completes, so the snapshot writes only the changes, and leaves merges to the job that continues
-// from it.
+// FreezeLast is like Freeze, for the last checkpoint of a job that is being stopped. The job's
+// output pauses until that checkpoint completes. So the snapshot writes only the changes, and
+// leaves merging to the job that is later restored from the checkpoint.
 func (b *Backend) FreezeLast(id stream.CheckpointID) (statebackend.Snapshot, error) {
 	return b.cuts.Freeze(id, true)
 }
@@ -141,16 +148,20 @@ func (b *Backend) FreezeLast(id stream.CheckpointID) (statebackend.Snapshot, err
 const sweepSlice = 8192
 
 // Advance does a small slice of background work, and reports whether more is ready to be done. The
-// subtask calls it between batches of records, because only its goroutine may use the table.
+// subtask calls it between batches of records, because only the subtask's goroutine may use the
+// table.
 //
-// It copies up to budget frozen entries, and applies the results of cuts that have become durable
-// or have failed. Once all frozen entries are copied, it evicts a bundle if memory is over its
-// budget, or else loads entries from the cold tier. It also removes expired entries.
+// Advance copies frozen entries, at most as many as the parameter budget says, and tells the table
+// which cuts have become durable or have failed. Once all frozen entries are copied, it evicts
+// bundles if the table's memory is over its limit, or else loads entries from the cold tier. It
+// also removes expired entries.
 func (b *Backend) Advance(budget int) (busy bool) {
 	copied := b.store.CopyFrozen(budget)
 	b.cuts.Resolve()
 	var err error
-	if b.Spilled() { // if all entries are in memory, the next cut repairs the damage instead
+	// Once the cold tier is open, a damaged run fails the attempt. Before that, all entries are in
+	// memory, so the next cut repairs the damage by replacing all runs.
+	if b.Spilled() {
 		err = b.list.Damaged()
 	}
 	// The cold tier is not scanned during a download. A scan would read the same files from the store
@@ -188,8 +199,9 @@ func (b *Backend) Failed(s statebackend.Snapshot) {
 	b.Advance(0)
 }
 
-// Spilled reports whether some entries may be only on disk. That is so from the first eviction on,
-// and after a restore that has not loaded all entries.
+// Spilled reports whether some entries may be only on disk, which is the case once the cold tier
+// has been opened. The first eviction opens it, and so does a restore that is too large to load.
+// Spilled stays true even if all entries are loaded into memory later.
 func (b *Backend) Spilled() bool { return b.cold != nil && b.cold.IsOpen() }
 
 // StopUploads returns once the backend can create no more objects in the store. The subtask must
@@ -198,8 +210,9 @@ func (b *Backend) Spilled() bool { return b.cold != nil && b.cold.IsOpen() }
 // of local files. No Finish may be running, and only Close may follow.
 func (b *Backend) StopUploads() { b.list.stopUploads() }
 
-// Close closes the run list. Its files stay in their folder, which the caller removes later:
-// removing gigabytes takes longer than a failover may. No Finish may be running.
+// Close closes the table and the run list. The list's files stay in their folder, which the caller
+// removes later, because removing gigabytes would delay a failover too much. No Finish may be
+// running.
 func (b *Backend) Close() error {
 	b.store.Close()
 	return b.list.Close()

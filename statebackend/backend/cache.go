@@ -15,16 +15,19 @@ import (
 
 // Cache keeps the files of a worker's checkpoints on the local disk, so that a restart, a rescale
 // or an upgrade does not have to download them. It also has the files of preloaders, and it limits
-// the worker's downloads and verifications. Any goroutine may use it.
+// how many downloads and verifications the worker runs at a time. Any goroutine may use it.
 //
-// The cache's files are hard links to the files of run lists and preloaders, so they take extra
-// space only after their owners have removed them. Each is named by its digest and its key groups.
-// A list verifies each file that it takes from the cache (I20), so a fault of the cache costs at
+// The cache's files are hard links to the files of run lists and preloaders, so a cached file takes
+// extra space only after the list or preloader has removed its own link. The name of a cached file
+// consists of the digest of the original file and the key groups that the copy covers. A list
+// verifies each file that it takes from the cache (I20), so a damaged file in the cache costs at
 // most a download.
 type Cache struct {
 	dir       string        // "" if the cache keeps no files
 	downloads chan struct{} // a semaphore for the files that lists copy in the background
-	pieces    chan []byte   // a buffer for each download request in flight; nil ones are allocated on use
+	// pieces is a pool with one buffer for each download request that may be in flight, so it also
+	// limits those requests. A nil element stands for a buffer that is allocated when it is used.
+	pieces    chan []byte
 	preloads  chan struct{} // a semaphore for the large files that preloaders download
 	fewPieces chan []byte   // like pieces, for preloaders in a worker that also runs subtasks
 	verifying chan struct{} // a semaphore that lets one list at a time verify files
@@ -32,11 +35,15 @@ type Cache struct {
 	prefetches chan struct{} // a semaphore for the prefetch requests of cold tiers; see prefetch.go
 	background background    // limits the downloads of standby copies
 
-	mu                sync.Mutex
-	own               map[string][]*keptCopy  // the files in dir, by digest
-	found             map[string][]cachedCopy // the files in dir and its sibling folders, by digest; nil until listed
-	newest, completed stream.CheckpointID     // the newest checkpoint that was acked, and that Trim was told of
-	dropped           int                     // number of files dropped so far, for their temporary names
+	mu    sync.Mutex
+	own   map[string][]*keptCopy  // the files in dir, by digest
+	found map[string][]cachedCopy // the files in dir and its sibling folders, by digest; nil until listed
+	// newest is the newest checkpoint for which a list has prepared an ack, and completed is the
+	// newest completed checkpoint that was passed to Trim.
+	newest, completed stream.CheckpointID
+	// dropped counts the files that drop has taken out of the cache. drop renames each file before it
+	// is removed, and uses this number to make the new name unique.
+	dropped int
 }
 
 // cachedCopy is a local copy of a file, or of the part of a file that has some key groups; see
@@ -52,8 +59,9 @@ type keptCopy struct {
 	cachedCopy
 	digest string
 	refs   int
-	// needed says that a restore may need the copy. first and last are then the first and the last
-	// checkpoint whose acks have listed its file. For a restored file, first is 0.
+	// needed is true while a restore may need the copy. The fields first and last then hold the oldest
+	// and the newest checkpoint whose ack has listed the file. If a restore has used the copy, the
+	// field first is 0.
 	needed      bool
 	first, last stream.CheckpointID
 }
@@ -64,8 +72,9 @@ const (
 	// 400 MiB/s with 32 MiB of buffers.
 	pieceSize = 2 << 20
 	maxPieces = 16
-	// maxDownloads is the number of files that a worker downloads at the same time. It exceeds
-	// maxPieces because most files are small, and opening each takes a round trip.
+	// maxDownloads is the number of files that the lists of a worker download in the background at the
+	// same time. It exceeds maxPieces because most files are small, and opening each takes a round
+	// trip.
 	maxDownloads = 32
 	// maxPreloads is the number of large files that are preloaded at the same time, which is enough to
 	// keep all requests in flight. With more, each file would arrive later, and an interrupted preload
@@ -76,9 +85,9 @@ const (
 	pendingAcks = 4
 )
 
-// NewCache returns a cache that keeps files in dir, which belongs to it alone. It also finds the
-// files in the other folders beside dir: those of other workers, which may have ended. With an
-// empty dir it keeps nothing.
+// NewCache returns a cache that keeps files in the folder dir, which no other cache may use as its
+// own. The cache also finds files in the sibling folders of dir. Those are the cache folders of
+// other workers, including workers that have ended. If dir is "", the cache keeps no files.
 func NewCache(dir string) *Cache {
 	return &Cache{
 		dir: dir, own: map[string][]*keptCopy{},
@@ -96,7 +105,8 @@ func newPieces(n int) chan []byte {
 	return pieces
 }
 
-// Refresh makes the next restore or preload list the folders again.
+// Refresh forgets which files were found in the cache folders of this host. The next restore or
+// preload reads those folders again, and so finds the files that other workers have added.
 func (c *Cache) Refresh() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -138,9 +148,9 @@ func listCopies(root string) map[string][]cachedCopy {
 	return found
 }
 
-// Reclaimable returns the size of the files that only the caches of other workers refer to. That
-// space counts as available: each worker deletes such files when the disk is nearly full, and the
-// TaskManager deletes those of workers that have ended.
+// Reclaimable returns the size of the files whose only remaining link is in the cache of another
+// worker. The caller may count that space as free: each worker deletes such files when the disk is
+// nearly full, and the TaskManager deletes those of workers that have ended.
 func (c *Cache) Reclaimable() (bytes int64) {
 	if c.dir == "" {
 		return 0
@@ -166,7 +176,8 @@ func (c *Cache) add(digest []byte, x cachedCopy) {
 	}
 }
 
-// restored notes that a restore uses k. The caller holds mu.
+// restored marks k as needed because a restore uses it. Trim then treats k like a file of the
+// newest checkpoint. The caller holds mu.
 func (c *Cache) restored(k *keptCopy) {
 	k.needed, k.first, k.last = true, 0, max(k.last, c.newest, c.completed)
 }
@@ -197,7 +208,8 @@ func (c *Cache) release(k *keptCopy) {
 	removeDropped(unused)
 }
 
-// has reports whether k is in the cache. A copy with references leaves it only if it is damaged.
+// has reports whether k is still in the cache. While a preloader has a reference to k, the cache
+// drops k only if the file is damaged.
 func (c *Cache) has(k *keptCopy) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -282,7 +294,7 @@ func (c *Cache) drop(k *keptCopy) string {
 func removeDropped(paths ...string) {
 	for _, path := range paths {
 		if path != "" {
-			_ = os.Remove(path) // after an error, the TaskManager eventually removes the whole folder
+			_ = os.Remove(path) // if this fails, the TaskManager removes the folder eventually
 		}
 	}
 }

@@ -8,14 +8,14 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// This file implements the state "cached" of a fetch, in which its path is a link to an unverified
-// copy in the cache.
+// This file implements the state "cached" of a fetch (see the diagram in fetch.go). In that state,
+// the fetch's local path is a link to a copy in the cache that has not been verified yet.
 //
 // The cold tier reads such a copy before it has been verified. That is as safe as reading the
 // list's own files, because package run checks the digest of the file's tail, which has the index,
 // and the checksum of each block. If a check fails, the copy is discarded and the read is repeated
-// in the store. The file is still there, because its run is pinned. Merges and repairs read only
-// verified copies.
+// in the store. The store still has the file, because the file's run is pinned. Merges and repairs
+// read only verified copies.
 
 // linkCached looks in the cache for a copy that covers the needed key groups, and links it to the
 // fetch's path.
@@ -44,8 +44,8 @@ func (f *fetch) readCached(p []byte, off int64) (n int, ok bool, err error) {
 }
 
 // verifyCached verifies the whole cached copy, and returns true if it is intact. The fetch is then
-// finished. A damaged copy is discarded, unless ctx has ended. pace wraps the reader to limit its
-// rate.
+// finished. If the verification fails, the copy is discarded, unless ctx has ended and may have
+// caused the failure. The function pace wraps the reader of the copy to limit its rate.
 func (f *fetch) verifyCached(ctx context.Context, pace func(objstore.Reader) objstore.Reader) (arrived bool) {
 	if !f.cached.Load() {
 		return false

@@ -21,20 +21,21 @@ import (
 // Cold is the cold tier: it reads single keys and ranges from the files of the run list. It
 // implements table.ChunkedCold. Only the mailbox goroutine may use it.
 //
-// It reads the list as it was at the last Cuts.Resolve, and not the current list. For a list state,
-// the table may have only the elements that were appended since the last durable cut, and reads the
-// earlier ones here. If the cold tier saw the run of a cut before the table knew it to be durable,
-// those elements would appear twice. The files of a run that leaves the list therefore stay on the
-// local disk until the next Cuts.Resolve.
+// Cold reads the run list as it was at the last Cuts.Resolve, and not the current run list. The
+// reason is state of the kind list. For such a state, the table may hold only the elements that
+// were appended since the last durable cut, and reads the earlier elements from the cold tier. If
+// the cold tier saw the run of a cut before the table knew that cut to be durable, the cut's
+// elements would appear twice. Because Cold lags behind, the files of a run that leaves the run
+// list stay on the local disk until the next Cuts.Resolve.
 type Cold struct {
 	l       *List
 	budget  func() int64 // returns the table's memory budget in bytes, or 0 for no limit
 	open    bool
-	version uint64   // the value of List.version for entries
+	version uint64   // the value of List.version when the field entries was last set
 	entries []*entry // the runs that the tier reads
 
-	// buckets divide the subtask's key groups evenly. Each has the files with keys in it, oldest run
-	// first.
+	// buckets divides the subtask's key groups into ranges of equal size. Each element has the files
+	// that may have keys in its range, oldest run first, so that a read looks only at those files.
 	buckets [256][]*coldFile
 	shift   int // a bucket is 1<<shift key groups
 
@@ -58,8 +59,10 @@ func (l *List) Cold() *Cold { return &l.cold }
 // IsOpen reports whether Open was called. Until then the tier has no entries.
 func (c *Cold) IsOpen() bool { return c.open }
 
-// Open attaches the files of all runs (attach.go), so that the tier can read them. It reads no
-// entries, so its duration hardly depends on the size of the state.
+// Open attaches the files of all runs (attach.go), so that the tier can read them. It usually reads
+// no entries, so its duration hardly depends on the size of the state. The exception is a restored
+// run that was written without a cold tier: Open rewrites all of that run before it returns, unless
+// a preloader has done so.
 func (c *Cold) Open(ctx context.Context) error {
 	l := c.l
 	l.spilled.Store(true)
@@ -78,7 +81,8 @@ func (c *Cold) Open(ctx context.Context) error {
 	return nil
 }
 
-// outdated reports whether the list has changed since follow.
+// outdated reports whether the tier is open, and the list has changed since the last call of
+// Cold.follow.
 func (c *Cold) outdated() bool { return c.open && c.version != c.l.version.Load() }
 
 // follow makes the tier read the list as it is now, and removes the files of runs that have left
@@ -135,8 +139,8 @@ const (
 	// CacheShare is the fraction of the table's budget that a cold tier may use for cached blocks and
 	// for indexes on the heap.
 	CacheShare = 0.2
-	// minCacheBytes is the size of the block cache however small the budget is. It is enough for a few
-	// hundred scans.
+	// minCacheBytes is the least memory that cached blocks and indexes on the heap may use together,
+	// however small the budget is. It is enough for the blocks of a few hundred scans.
 	minCacheBytes = 8 << 20
 )
 
@@ -297,9 +301,10 @@ func (c *Cold) newest(r *keyReader, files []*coldFile, key []byte) (e run.Entry,
 	return e, nil, false, nil
 }
 
-// get appends the value of key to dst. It searches from the newest run to the oldest, and joins the
-// appended elements of a list as run.Merge does. If the value is too long to read in one piece, ok
-// is true but nothing is appended.
+// get appends the value of key to dst. It searches from the newest run to the oldest. For a list
+// state, it joins the elements that several runs have appended, as run.Merge does. If the value is
+// too long to read in one piece, ok is true but nothing is appended, and GetChunked then reads the
+// value in chunks.
 func (c *Cold) get(r *keyReader, dst, key []byte) (value []byte, ok bool, err error) {
 	clear(r.operands)
 	r.operands = r.operands[:0]
@@ -339,9 +344,10 @@ const (
 	// slowRead is the time per key above which a call of GetMany counts as slow. It lies between a
 	// read from the operating system's cache, 2 to 5 µs, and a read from a fast disk.
 	slowRead = 40 * time.Microsecond
-	// slowCalls is the number of consecutive slow calls after which GetMany reads in parallel. A
-	// single slow call may only have waited for a CPU. On a busy host, parallel reads can look slow
-	// for the same reason, so every probeEvery-th call reads sequentially again.
+	// slowCalls is the number of consecutive slow calls after which GetMany reads in parallel. One
+	// slow call is not enough, because it may have waited for a CPU and not for the disk. On a busy
+	// host, parallel calls can also look slow because they wait for a CPU, and GetMany would then
+	// never return to sequential reads. So one in every probeEvery calls reads sequentially again.
 	slowCalls  = 3
 	probeEvery = 32
 )
@@ -374,7 +380,8 @@ func (c *Cold) GetMany(keys [][]byte, f func(i int, value []byte, ok bool) error
 	return err
 }
 
-// getInParallel reads keys into c.found, share of them in each goroutine.
+// getInParallel reads the values of keys into c.found. The parameter share is the number of keys
+// that each goroutine reads.
 func (c *Cold) getInParallel(keys [][]byte, share int) error {
 	var errs [readers]error
 	var wg sync.WaitGroup

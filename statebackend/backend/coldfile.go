@@ -13,18 +13,22 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// coldFile is a file of a run as the cold tier reads it. It implements objstore.Reader. The file is
-// opened by the first read, so the time of a restore does not depend on its size.
+// coldFile is a file of a run as the cold tier reads it. It implements objstore.Reader. A local
+// file is not opened until its first read, so the size of the file does not affect the duration of
+// a restore.
 //
-// The file is in the list's folder, or in the store until it has been copied (copying.go). While it
-// is read in the store, its run must stay in the list. The coordinator deletes the files that no
-// checkpoint lists, and the snapshot of another job may be deleted once no checkpoint lists any of
-// its files (I45).
+// The cold tier reads the file in the list's folder, or in the store until the file has been copied
+// to that folder (copying.go). While the file is read in the store, its run must stay in the list,
+// or the file could disappear (I45). The coordinator deletes the files that no checkpoint lists.
+// And if the file belongs to the snapshot of another job, that snapshot may be deleted once no
+// checkpoint lists any of its files.
 type coldFile struct {
 	groups   stream.KeyGroupRange // the key groups of the file that belong to this subtask
 	index    atomic.Pointer[run.Index]
-	from, to []byte     // the keys of the file that belong to this subtask: [from, to)
-	indexing sync.Mutex // held while index is read, so that the goroutines of GetMany read it once
+	from, to []byte // the keys of the file that belong to this subtask: [from, to)
+	// indexing is held while the file's index is read from the file, so that only one of the
+	// goroutines of GetMany reads it.
+	indexing sync.Mutex
 
 	run   run.Run
 	n     int      // the file's number in run
@@ -122,7 +126,8 @@ func (f *coldFile) ReadAt(p []byte, off int64) (int, error) {
 	return f.local.readAt(f.path, p, off)
 }
 
-// Size implements objstore.Reader. If the file is shorter, reading its tail fails.
+// Size implements objstore.Reader. It returns the size that the run records, and does not look at
+// the file. A file that is too short is still detected, because reading its tail fails.
 func (f *coldFile) Size() int64 { return f.run.Files[f.n].Size }
 
 // Close implements io.Closer. It waits for running prefetches. Only the cold tier calls it, when no

@@ -8,8 +8,9 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// rangeReader reads ranges of the cold tier, one bucket at a time, by merging a cursor for each
-// file.
+// rangeReader reads a range of keys from the cold tier. It reads one bucket of key groups at a time
+// (see Cold.buckets): it opens a cursor in each file of the bucket, and merges the entries of those
+// cursors.
 type rangeReader struct {
 	cache   *run.BlockCache // nil for Walk, which reads each block only once
 	cursors []*run.Cursor
@@ -18,8 +19,9 @@ type rangeReader struct {
 
 	from, to []byte // the bounds of the range; the cursors refer to these slices
 	limit    []byte // end of the range in the bucket that is being read
-	// next and value are the entry at which the last callback has stopped, so that Walk can continue
-	// there without a seek. next is empty if there is no such entry.
+	// next and value hold the key and the value of the entry for which the callback last returned
+	// false. Walk can continue at that entry without a seek. The field next is empty if there is no
+	// such entry.
 	next, value []byte
 }
 
@@ -38,7 +40,9 @@ func (c *Cold) Scan(prefix, from []byte, f func(key, value []byte) bool) error {
 // appendSuccessor appends the smallest key that is greater than all keys with the prefix.
 func appendSuccessor(dst, prefix []byte) []byte {
 	n := len(prefix)
-	for prefix[n-1] == 0xff { // this ends within the prefix, because a state id has a byte other than 0xff
+	// The loop stops before n reaches 0, because the prefix contains a state id, which always has a
+	// byte other than 0xff.
+	for prefix[n-1] == 0xff {
 		n--
 	}
 	return append(append(dst, prefix[:n-1]...), prefix[n-1]+1)
@@ -96,7 +100,9 @@ func (c *Cold) each(r *rangeReader, f func(key, value []byte) bool) error {
 	r.next = r.next[:0]
 	for {
 		for e, ok := r.merged.Next(); ok; e, ok = r.merged.Next() {
-			if e.Rest > 0 { // a long value: the table would not load it, so only its key is passed on
+			// This is the first chunk of a value that is too long for the table to load. So f gets only the
+			// key, and the seek skips the remaining chunks.
+			if e.Rest > 0 {
 				e = run.Entry{Key: bytes.Clone(e.Key)}
 				r.from = append(append(r.from[:0], e.Key...), 0)
 				if err := c.seek(r); err != nil {

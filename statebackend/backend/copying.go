@@ -9,22 +9,25 @@ import (
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
-// copying finishes the fetches of a list's restored files in the background. It downloads several
-// files at a time, and verifies the copies from the cache one after another. Each run is pinned
-// until all its files have arrived. If a file is damaged in the store, List.Damaged reports that.
+// copying is the background work that finishes the fetches of a list's restored files. It downloads
+// several files at a time, and verifies the copies from the cache one after another. A file has
+// arrived once it is on the local disk and verified, and each run is pinned until all its fetched
+// files have arrived. If a file is damaged in the store, List.Damaged reports that.
 type copying struct {
 	l       *List
 	missing chan restoredFile // the queue of downloads; its capacity suffices for all files
 	over    context.Context   // ends when all files have arrived, one is damaged, or the list is closed
 	end     context.CancelFunc
 
-	// mu is locked after fetch.mu, because a fetch calls enqueue when it discards its cached copy.
+	// mu guards the fields below. A goroutine that needs both mu and fetch.mu must lock fetch.mu
+	// first, because a fetch calls enqueue with its own mutex held when it discards its cached copy.
 	mu        sync.Mutex
 	left      map[*entry]int // files of each run that have not arrived
-	downloads int            // files that are in missing, or are being downloaded
+	downloads int            // number of files that are queued or are being downloaded
 }
 
-// copyRemote begins the copying of files. The caller holds mu.
+// copyRemote pins the runs of the given files, and starts the background goroutines that finish the
+// files' fetches. The caller holds List.mu.
 func (l *List) copyRemote(files []restoredFile) {
 	if len(files) == 0 {
 		return
@@ -90,7 +93,8 @@ func (c *copying) download() {
 	}
 }
 
-// downloaded notes the end of a download. After the last one the cold tier may be scanned.
+// downloaded notes the end of a download. After the last one it wakes the mailbox goroutine,
+// because Backend.Advance does not scan the cold tier while files are being downloaded.
 func (c *copying) downloaded() {
 	c.mu.Lock()
 	c.downloads--
@@ -112,9 +116,10 @@ func (c *copying) verify(files []restoredFile) {
 	}
 }
 
-// verifyFile verifies one cached copy, and reports whether it is intact. To leave the disk to
-// records, the lists of a worker verify one file at a time, at the rate of VerifyInBackground. Both
-// limits are lifted once a checkpoint waits for the result.
+// verifyFile verifies one cached copy, and reports whether it is intact. So that records hardly
+// wait for the disk, the lists of a worker verify one file at a time, at the rate of
+// VerifyInBackground. Once a checkpoint needs the runs to be unpinned (see List.unthrottle), both
+// limits are lifted for the files whose verification has not begun.
 func (c *copying) verifyFile(f *fetch) bool {
 	l := c.l
 	select {
@@ -183,9 +188,9 @@ func (l *List) waitCopied(ctx context.Context) error {
 	}
 }
 
-// pinned returns the number of runs at the front of the list up to the last pinned one. Acks must
-// keep listing these runs, because the cold tier may read the pinned ones in the checkpoint storage
-// (I45). The caller holds mu.
+// pinned returns the length of the shortest prefix of the list that contains all pinned runs, which
+// is 0 if no run is pinned. Acks must keep listing the pinned runs, because the cold tier may read
+// them in the checkpoint storage (I45). The caller holds mu.
 func (l *List) pinned() int {
 	for i := len(l.mu.entries) - 1; i >= 0; i-- {
 		if l.mu.entries[i].pinned {

@@ -18,7 +18,8 @@ type Cuts struct {
 	store  *table.Store
 	list   *List
 	flying []*Snapshot // the snapshots whose result the table has not been told, oldest first
-	// wantFull makes the next cut have every entry; see Backend.Repair.
+	// wantFull makes the next cut a full cut, if all entries are in memory. Backend.Repair sets it
+	// when it is called without the id of any run.
 	wantFull bool
 }
 
@@ -29,7 +30,8 @@ func newCuts(store *table.Store, list *List) *Cuts {
 	return &Cuts{store: store, list: list}
 }
 
-// Freeze begins a snapshot. last is true for the checkpoint of a stop; see Backend.FreezeLast.
+// Freeze begins a snapshot. The parameter last is true for the last checkpoint of a job that is
+// being stopped; see Backend.FreezeLast.
 func (c *Cuts) Freeze(id stream.CheckpointID, last bool) (*Snapshot, error) {
 	lost := c.list.lostRuns()
 	repair := c.wantFull || len(lost) > 0 || c.list.Damaged() != nil // a cut with every entry replaces damaged runs
@@ -63,8 +65,9 @@ func (c *Cuts) freeze(id stream.CheckpointID, full, last bool) (*Snapshot, error
 }
 
 // Resolve tells the table which cuts have become durable or have failed, oldest first. It also
-// switches the cold tier to the current run list. It reads both under one lock, so that the cold
-// tier has the runs of exactly those cuts that the table knows to be durable (see List.place).
+// switches the cold tier to the current run list. It reads the phases of the cuts and the run list
+// while it holds List.mu, so that the cold tier has the runs of exactly those cuts that the table
+// knows to be durable (see List.place).
 func (c *Cuts) Resolve() {
 	cold := &c.list.cold
 	if !cold.outdated() && (len(c.flying) == 0 || c.flying[0].Phase() == Writing) {
@@ -91,9 +94,11 @@ func (c *Cuts) Resolve() {
 	c.flying = slices.Delete(c.flying, 0, n)
 }
 
-// Evict writes the dirty entries of some bundles, beginning with first, as an eviction run. These
-// entries are then clean, and may leave memory. It returns the number of bundles. It must not be
-// called while Busy is true, because the run of the pending cut would hide the eviction run (I38).
+// Evict writes the dirty entries of some consecutive bundles as an eviction run. The parameter
+// first is the number of the first of these bundles, and the result says how many bundles were
+// covered. The written entries are then clean, and may leave memory. Evict must not be called while
+// Busy is true. The run of the pending cut could then enter the list after the eviction run, and
+// its older values would hide the newer ones (I38).
 func (c *Cuts) Evict(ctx context.Context, first int) (bundles int, err error) {
 	cut, bundles := c.store.CutBundles(first, evictEntries)
 	if err := c.list.add(ctx, cut); err != nil {
@@ -110,11 +115,13 @@ func (c *Cuts) Evict(ctx context.Context, first int) (bundles int, err error) {
 // cause many tiny files.
 const evictEntries = 16 << 10
 
-// Busy reports whether a cut has not been resolved yet.
+// Busy reports whether there is a cut of which the table has not yet been told that it is durable
+// or has failed. Resolve tells the table.
 func (c *Cuts) Busy() bool { return len(c.flying) > 0 }
 
-// Evolve passes the schemas of a restored snapshot to the store and to the list. If the program's
-// codecs cannot read one, the error names the state.
+// Evolve passes the schemas of a restored snapshot to the table and to the run list. If the
+// program's codecs cannot read values that were written with one of these schemas, the error names
+// the state.
 func (c *Cuts) Evolve(from []statebackend.Restored) error {
 	if err := c.store.Evolve(schemasOf(from)); err != nil {
 		return err

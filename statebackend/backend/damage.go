@@ -14,7 +14,8 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// damage is an error that says that one of some runs is damaged or missing.
+// damage records that at least one of several runs is damaged or missing. The field err is the
+// error of reading them.
 type damage struct {
 	err  error
 	runs []*entry
@@ -34,9 +35,10 @@ func runError(e *entry, err error) error {
 	return fmt.Errorf("run %s: %w", e.run.ID, err)
 }
 
-// noteDamage examines err, the result of reading runs. If err means that one of them is damaged, it
-// records that and returns true. It returns false if all these runs have left the list, because
-// their files may have been deleted on purpose.
+// noteDamage examines err, the result of reading the given runs. If err means that one of them is
+// damaged, noteDamage records the damage and returns true. If all these runs have left the list, it
+// records nothing and returns false, because their files may have been deleted on purpose. The
+// parameter verb names the failed operation in the error message.
 func (l *List) noteDamage(verb string, runs []*entry, err error) bool {
 	if !isDamage(err) {
 		return false
@@ -68,9 +70,10 @@ func (l *List) Damaged() error {
 	return nil
 }
 
-// markUnverified is called if the restore does not read the entries of the runs. It marks the runs
-// of this job as unverified, so that the coordinator keeps older checkpoints to fall back to. The
-// runs of another job are not marked, because no older checkpoint of this job could replace them.
+// markUnverified is called if a restore does not read the entries of the restored runs. It marks
+// the runs that earlier attempts of this job have written as unverified, so that the coordinator
+// keeps older checkpoints to fall back to. Runs that come from the snapshot of another job are not
+// marked, because no older checkpoint of this job could replace them.
 func (l *List) markUnverified() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

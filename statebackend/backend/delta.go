@@ -16,17 +16,19 @@ import (
 // follow the job's checkpoints without loading all state again.
 //
 // A list changes in only two ways: a run is appended, or adjacent runs are replaced by one with the
-// same effect. Restarts and rescales keep the order of the runs of each key group. So if two lists
-// have the same run for a key group, the runs up to that anchor give the same state in both lists,
-// however they have been merged. Only the runs after the anchor need to be read. Even a large
-// rebase in the running job costs nothing here, because it never includes the newest run.
+// same effect. Restarts and rescales keep the order of the runs of each key group. The newest run
+// that two lists have in common for a key group is called the anchor. The runs up to the anchor
+// give the same state in both lists, however they have been merged, so only the runs after the
+// anchor need to be read. Even a large rebase in the running job usually costs nothing here,
+// because a rebase leaves out the newest run, which can then be the anchor.
 //
-// In two cases the state must be loaded again. A full cut leaves no anchor. And a merge that
-// includes the oldest run drops expired entries without a tombstone, so the difference would not
-// show their deletion.
+// In two cases the lists give no difference, and the state must be loaded again. First, there is no
+// anchor if all runs have been replaced, as by a full cut. Second, if a state has a TTL, a merge
+// that includes the oldest run drops expired entries without a tombstone, so the difference would
+// not show their deletion.
 
-// runID identifies a run wherever its files are stored. The ids of a savepoint's runs are not
-// unique among savepoints, so it includes a digest.
+// runID identifies a run wherever its files are stored. The id alone is not enough, because runs of
+// different savepoints may have the same id. So a runID also includes a digest.
 type runID struct {
 	id, digest string
 	bytes      int64
@@ -42,15 +44,19 @@ func idOf(r run.Run) runID {
 
 func sameRun(a, b *entry) bool { return idOf(a.run) == idOf(b.run) }
 
-// delta is the difference of two run lists in some key groups. removed has the runs after the
-// anchor in the old list, and added those in the new list, oldest first.
+// delta is the difference between two run lists for a range of key groups. The field removed has
+// the runs of the old list that follow the anchor, which is the newest run that both lists have.
+// The field added has the runs of the new list that follow the anchor. Both are ordered oldest
+// first.
 type delta struct {
 	groups         stream.KeyGroupRange
 	removed, added []*entry
 }
 
-// deltasBetween returns the differences between the lists old and now. expires is true if the job
-// that wrote them has a state with a TTL. An error says why the state must be loaded again instead.
+// deltasBetween returns the differences between two run lists: the parameter old is the earlier
+// list, and the parameter now is the later one. The parameter expires is true if the job that wrote
+// the lists has a state with a TTL. An error says why there is no usable difference, in which case
+// the state must be loaded again.
 func deltasBetween(old, now []*entry, expires bool) ([]delta, error) {
 	var bounds []int // between two adjacent bounds, all key groups have the same runs
 	for _, e := range slices.Concat(old, now) {
@@ -97,9 +103,12 @@ func deltaAfterAnchor(old, now []*entry) (d delta, ok bool) {
 // read.
 var errRolledBack = errors.New("the old job has gone back to an older checkpoint")
 
-// applyDelta updates store, which has the effects of the runs in removed, so that it has those of
-// added instead. The running job has usually merged removed into added, which then has an entry for
-// every key of removed. Otherwise applyDelta returns errRolledBack.
+// applyDelta updates a preloaded table, the parameter store, by one delta. The source named removed
+// yields the entries of the runs that only the old list has after the anchor, and the table already
+// contains their effects. The source named added yields the entries of the runs that take their
+// place. The running job has usually merged the removed runs into the added ones, so that the added
+// runs have an entry for every key of the removed runs. If they do not, applyDelta returns
+// errRolledBack.
 func applyDelta(ctx context.Context, store *table.Store, removed, added run.Source) error {
 	was, more := removed.Next()
 	err := run.Each(ctx, added, func(e run.Entry) error {

@@ -1,13 +1,19 @@
 // Package backend stores the keyed state of one subtask, and takes its incremental snapshots. It
-// connects three parts: a table.Store with the entries in memory, the run list with the files that
-// the snapshots consist of, and, with state.backend.type: pebble, a cold tier that reads those
-// files for the entries that do not fit into memory.
+// connects three parts. The table, a table.Store, has the entries in memory. The run list, or just
+// "the list", has the files that the snapshots consist of. With state.backend.type: pebble, a cold
+// tier reads those files for the entries that do not fit into memory. In the comments, "the store"
+// means the checkpoint storage (an objstore.Store), and not the table.
 //
 // # Terms
 //
 // A run is an immutable set of files with entries in key order, as in an LSM tree. Package run
-// writes and reads runs. The run list has the runs of one subtask, the oldest first. An entry in a
-// newer run hides the entry with the same key in an older one, and a tombstone records a deletion.
+// writes and reads runs. The tail of a file is the part after its last data block, and contains its
+// index. An inline run is so small that it has no file, and its bytes are sent inside the ack.
+//
+// The run list has the runs of one subtask, the oldest first. An entry in a newer run hides the
+// entry with the same key in an older one, and a tombstone records a deletion. The overlap of a
+// list is the greatest number of runs that a read of one key may have to search. Note that the Go
+// type entry is an element of the run list, that is, a whole run.
 //
 // An entry in memory is dirty if no run has its current value. A cut is the set of dirty entries,
 // frozen at a barrier. A full cut has all entries instead. A rebase is a compaction: it merges
@@ -38,31 +44,34 @@
 //
 // A run that has left the list is never listed again, so the coordinator may delete its files. The
 // name of a run is <job>-<attempt>-<operator hash>-<subtask>-<counter>, where <job> is a hash of
-// the location of the checkpoint folder. The name is never derived from the content (I40).
-// Otherwise a subtask could write the same content again and list it, just as the coordinator
-// deletes the old file of that name.
+// the location of the checkpoint folder. The name is never derived from the content (I40). If it
+// were, a subtask could write the same content again and list it under the same name, just when the
+// coordinator deletes the old file with that name.
 //
 // Each cut adds a run, and each run slows down reads and restores. A rebase therefore merges runs
 // in the background (rebase.go). It merges only adjacent runs: if it merged runs 1 and 3, no
 // position in the list would let run 2 hide the entries of run 1 and be hidden by those of run 3.
 // If the rebase is late, Finish itself merges the newest runs, which are small, so that an ack
-// lists at most maxOverlap runs for a key (List.mergeNewest). An ack may list more only for a stop
-// (Backend.FreezeLast), and while the cold tier still reads restored files in the checkpoint
-// storage.
+// lists at most maxOverlap runs for a key (List.mergeNewest). An ack may list more only in the
+// checkpoint with which the job stops (Backend.FreezeLast), and while some runs can't be merged
+// because they are pinned or lost (both are explained below).
 //
 // Each object in the storage costs a request, so the small files that the subtasks of a worker
 // write for a checkpoint are combined into larger objects, called packs (packing.go, packer.go).
 // The ack has the position of each file in its pack. On the local disk each file stays separate.
 //
-// The coordinator deletes only objects that an ack has listed. If a run is uploaded and then merged
-// again before any ack lists it, the list deletes it (uploads.go).
+// While an attempt runs, the coordinator deletes only objects that an ack has listed. If a run is
+// uploaded and then merged into another run before any ack lists it, the backend itself deletes the
+// run's objects from the store (uploads.go).
 //
 // # The cold tier
 //
 // Without a cold tier, the job fails when its state exceeds the memory budget, and the error names
 // the largest state. With a cold tier, Advance evicts one bundle after another, in the order of the
-// clock algorithm (evict.go). It first writes the dirty entries of a bundle as an eviction run. A
-// table with few cache hits is kept well below its budget (table.Store.Limit).
+// clock algorithm (evict.go). Before it evicts a bundle, it writes the bundle's dirty entries as a
+// run, which is called an eviction run. Eviction begins when memory exceeds the table's limit
+// (table.Store.Limit). That limit is the budget, or three quarters of the budget while few reads
+// find their key in memory.
 //
 // While a cut is being written, only clean entries may be evicted (I38). Suppose that a key has the
 // value 1 in the cut, and that a record then sets it to 2. If an eviction run with the 2 entered
@@ -72,33 +81,43 @@
 // Eviction runs that follow a cut have changes from after the barrier. The ack of that cut does not
 // list them, and Finish does not merge them (List.listed).
 //
-// The cold tier reads the files of the run list, and merges nothing itself (cold.go). It keeps only
-// the blocks of range scans on the heap, and leaves other blocks to the operating system's cache.
-// It maps indexes and Bloom filters from temporary files, until their run leaves the list. Timers
-// that exceed the budget also go to temporary files (tempfile.go).
+// The cold tier reads the files of the run list, and has no compaction of its own (cold.go). It
+// keeps only the blocks of range scans on the heap, and leaves other blocks to the operating
+// system's cache. Indexes and Bloom filters are copied to temporary files, which stay mapped into
+// memory until their run leaves the list. Timers that exceed the budget also go to temporary files
+// (tempfile.go).
 //
-// While all entries are in memory, runs are written in a plain format, so a job pays nothing for a
-// cold tier that it does not use. Afterwards they are SSTables with filters (List.nextRun). The
-// cold tier reads both formats.
+// While all entries are in memory, runs are written in the plain format, which has no Bloom filters
+// and is faster to write. So a job pays nothing for a cold tier that it does not use. While some
+// entries are only in the cold tier, new runs are SSTables with Bloom filters (List.nextRun). The
+// cold tier reads both formats, but a plain run of a job without a cold tier must be rewritten
+// first (List.rewrite).
 //
 // # Restoring
 //
-// Backend.Restore lists the restored runs by reference. It loads their entries into memory, unless
-// there is a cold tier and they are too large for that. In that case it only attaches their files
-// (attach.go), and each file is opened when a record needs it, so the subtask starts quickly
-// whatever the size of its state. Advance then loads the timers, the earliest first, and afterwards
-// the other entries, while memory is below four fifths of the budget.
+// Backend.Restore puts the restored runs into the list by reference, so that later acks refer to
+// the same objects in the store. It loads their entries into memory, unless there is a cold tier
+// and the runs are too large. In that case it only attaches their files, which makes them readable
+// for the cold tier (attach.go), and a file's entries are read when a record needs them. The
+// subtask then starts quickly whatever the size of its state. The exception is a run that was
+// written without a cold tier: Restore rewrites all of that run before it returns, unless a
+// Preloader has done so.
 //
-// A restored file that can't be hard-linked is fetched (fetch.go). It comes from the worker's
-// Cache, which has the files of the worker's last checkpoint and the preloaded ones. Otherwise the
-// blocks of the subtask's key groups are downloaded from the store. Either copy is verified, and
-// merges then read it instead of the store.
+// After the files have been attached, Advance loads the timers, the earliest first. It then loads
+// the other entries, while memory is below four fifths of the table's limit.
 //
-// The cold tier does not wait for a fetch. It reads single keys in the store while the file is
-// downloaded, and in a cached copy while that is verified (copying.go). A cached copy that turns
-// out to be damaged is replaced by a download (cached.go). The run stays in the list until its
-// files are verified, because the coordinator would delete the files of a run that acks no longer
-// list (I45).
+// A restored file that can't be hard-linked from the store is fetched, that is, brought to the
+// local disk (fetch.go). A fetch first looks in the worker's Cache, which has the files of the
+// worker's last checkpoint and the files that were preloaded. If the Cache has no copy, the fetch
+// downloads the blocks of the subtask's key groups from the store. In both cases the local copy is
+// verified, and from then on merges read that copy instead of the file in the store.
+//
+// The cold tier does not wait for a fetch (copying.go). While a file is being downloaded, the cold
+// tier reads single keys directly from the store. If the file comes from the Cache, the cold tier
+// reads the cached copy while that copy is still being verified. A cached copy that turns out to be
+// damaged is replaced by a download (cached.go). Until all its fetched files are verified, a run is
+// pinned: it must stay in the list, because the coordinator would delete the files of a run that
+// acks no longer list (I45).
 //
 // A read in the store takes tens of milliseconds. During a download the table therefore announces
 // the keys of the next records and timers, and the cold tier requests their blocks ahead of time
@@ -109,24 +128,27 @@
 // # Damaged runs
 //
 // After a restore, the runs that were not fetched are verified slowly in the background
-// (List.VerifyInBackground). If that or a merge finds damage, the coordinator is told, and no
-// further ack lists the run (damage.go): its checkpoint would subsume one that may be intact. If
-// all entries are in memory, the next cut is full and replaces the list. Otherwise the attempt
-// fails, as it does when the cold tier reads a damaged block, and Backend.FindDamage names the file
-// for the coordinator.
+// (List.VerifyInBackground). If that verification or a merge finds a damaged run, the coordinator
+// is told, and no further ack lists the run (damage.go). A checkpoint with the damaged run would
+// subsume an older checkpoint that may be intact. If the cold tier has not been opened, all entries
+// are in memory, so the next cut is full and replaces the list. Otherwise the attempt fails, as it
+// does when the cold tier reads a damaged block, and Backend.FindDamage names the file for the
+// coordinator.
 //
-// The coordinator finds damage that occurs later in the checkpoint storage, and requests a repair
-// (repair.go). The next cut then replaces the list, or the run is written again from its local
-// files. If those are damaged too, the run stays in the list and is left out of merges, so that the
-// attempt keeps running for as long as no record needs the damaged block.
+// A run may also be damaged later, in the checkpoint storage. The coordinator finds such damage and
+// requests a repair (repair.go), and the run is then called lost. If all entries are in memory, the
+// next cut is full and replaces the list. Otherwise the lost run is written again from its local
+// files. If the local files are damaged too, the run stays in the list and is left out of merges,
+// so that the attempt keeps running for as long as no record needs the damaged block.
 //
 // # Preloading
 //
-// A Preloader prepares the restore of a subtask that is going to start in this worker (preload.go).
-// It downloads the files of the subtask's key groups from one checkpoint after another into the
+// A Preloader prepares the restore of a subtask that may soon start in this worker (preload.go).
+// For each checkpoint that it is given, it downloads the files of the subtask's key groups into the
 // Cache, and reads their indexes (preloadfiles.go). Restore uses the files that have arrived, and
-// does not wait for the rest. The downloads of a Preloader give way to more urgent ones
-// (priority.go).
+// does not wait for the rest. A standby copy is a Preloader for a subtask that keeps running on
+// another host, so that the subtask can restart here without a download if that host is lost. The
+// downloads of a Preloader give way to more urgent ones (priority.go).
 //
 // Before the switch of a blue/green upgrade, a Preloader also loads the entries into a table. It
 // updates that table by the difference between successive checkpoints (delta.go). Restore applies
@@ -137,9 +159,10 @@
 //
 // The subtask's goroutine, which the code calls the mailbox goroutine, uses Backend, Cuts and Cold.
 // Snapshot.Finish may run in any goroutine, and the calls proceed one at a time in the order of
-// their cuts. A mutex guards the list, and only Cold.Open holds it during I/O. A process runs one
-// rebase at a time, and Close ends it. A Packer writes each pack in a goroutine of its own. Each
-// prefetch has a goroutine too, which ends before its file is closed.
+// their cuts. List.mu guards the list, and only Cold.Open holds that mutex while it reads or writes
+// files. A process runs one rebase at a time, and List.Close ends the rebase of its list. A Packer
+// writes each pack in a goroutine of its own. Each prefetch has a goroutine too, which ends before
+// the file that it reads is closed.
 //
 // The package maintains I12, I17, I37 to I40 and I45 of docs/dev/invariants.md. Read backend.go
 // first, then cuts.go, list.go, snapshot.go, rebase.go, evict.go and cold.go.

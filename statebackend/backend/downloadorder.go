@@ -6,18 +6,19 @@ import (
 	"sync"
 )
 
-// downloadOrder makes the downloads of a list request their pieces one file after another,
-// beginning with the smallest run. Reading a key costs a request for each run without a filter that
-// is still in the store. Most runs are small, so this order removes most of those requests early.
-// If all files shared the bandwidth, none would arrive until near the end. The zero value is ready
-// to use.
+// downloadOrder makes a list download its files one after another, beginning with the files of the
+// smallest run. Only the first file in the queue may request pieces, which are ranges of pieceSize
+// bytes. While a run is still in the store and has no Bloom filter, each read of a key costs a
+// request for that run. Most runs are small, so this order removes most of those requests early. If
+// all files shared the bandwidth, none would arrive until near the end. The zero value is ready to
+// use.
 type downloadOrder struct {
 	mu      sync.Mutex
 	queue   []*fetch      // the fetches with pieces left to request; only the first may request them
 	changed chan struct{} // closed when the first fetch leaves the queue; nil if nobody waits
 }
 
-// join adds f behind the files of runs that are not larger.
+// join adds f to the queue, behind all fetches whose run is no larger than the run of f.
 func (o *downloadOrder) join(f *fetch) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

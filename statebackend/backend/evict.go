@@ -6,17 +6,21 @@ import (
 )
 
 // defaultLoadLimit is the default of Options.LoadLimit. Runs of this size have about 0.1 to 0.5
-// million entries, which load in at most 0.3 s (345 to 540 ns each). Larger runs are attached
-// instead, which takes milliseconds whatever their size.
+// million entries, which load in at most 0.3 s (345 to 540 ns each). Larger runs are left to the
+// cold tier instead. Attaching their files takes milliseconds whatever their size, unless the runs
+// were written without a cold tier and must be rewritten.
 const defaultLoadLimit = 8 << 20
 
 // bytesInMemory estimates how much larger an entry is in the table than in a run. An entry of 16
 // bytes in a run, where prefixes are compressed, takes about 48 bytes in the table.
 const bytesInMemory = 3
 
-// loadsUpFront reports whether Restore loads that many bytes of runs into memory.
+// loadsUpFront reports whether Restore loads the entries into memory if the restored runs have the
+// given total size. If not, Restore leaves the entries to the cold tier.
 func (b *Backend) loadsUpFront(bytes int64) bool {
-	budget := b.store.Share() // only this subtask's share, because all subtasks load at the same time
+	// The subtasks of a worker share a pool of memory. Only this subtask's guaranteed share of the
+	// pool counts here, because all subtasks load at the same time.
+	budget := b.store.Share()
 	return b.cold == nil || bytes <= cmp.Or(b.loadLimit, defaultLoadLimit) && (budget == 0 || bytes*bytesInMemory <= budget)
 }
 
@@ -26,13 +30,13 @@ func (b *Backend) overBudget() bool {
 	return b.cold != nil && limit > 0 && b.store.Memory()+max(0, b.store.Copies()-limit) > limit
 }
 
-// Full reports whether records must wait until the run of the oldest cut is on the local disk.
-// While a cut is being written, dirty entries can't be evicted (I38), so memory would grow without
-// limit.
+// Full reports whether memory is so full that records must wait until the oldest pending cut has
+// been written to the local disk. While a cut is being written, dirty entries can't be evicted
+// (I38), so memory would otherwise keep growing.
 //
-// Records wait once the table and the frozen copies together exceed twice the table's limit plus a
-// quarter of its budget. With a lower threshold, records would wait throughout each cut that copies
-// a full table.
+// Records wait once the table and the copies of its frozen entries together exceed twice the
+// table's limit (table.Store.Limit) plus a quarter of its budget. With a lower threshold, records
+// would wait throughout each cut that copies all entries of a table that is at its limit.
 func (b *Backend) Full() bool {
 	budget := b.store.Budget()
 	return b.cold != nil && budget > 0 && b.store.Busy() && !b.store.Copying() && b.store.Memory()+b.store.Copies() > b.store.Limit()*2+budget/4

@@ -28,8 +28,9 @@ const (
 	expiryPause = 10
 	// expirySlice is the maximum number of entries in a slice, which then takes about 0.5 ms.
 	expirySlice = 2048
-	// expiryRests is the pause between two rounds, as a multiple of the pause that the table's own
-	// search for expired entries makes (table.Store.Rest).
+	// expiryRests sets the pause between two rounds of this search. The table has its own search for
+	// the expired entries in memory, which pauses for table.Store.Rest between its rounds. This search
+	// pauses expiryRests times as long.
 	expiryRests = 2
 )
 

@@ -7,12 +7,13 @@ import (
 )
 
 // expired returns a function that reports whether a merge may drop an entry, because the entry had
-// expired at the time of the last cut. It returns nil if no state has a TTL, or if the merge does
-// not include the oldest run: dropping the entry could then uncover an older value.
+// expired at the time of the last cut. The parameter oldest says that the merge includes the oldest
+// run. If it does not, the result is nil, because dropping an entry could uncover an older value.
+// The result is also nil if no state has a TTL.
 //
-// The entries of list states are never dropped here. A newer run may have elements that were
-// appended to such a list by a program without a TTL. Expired lists are removed by tombstones
-// instead.
+// The entries of list states are never dropped here. A program without a TTL may have appended
+// elements to such a list in a newer run, which the merge does not see. Expired lists are removed
+// by tombstones instead.
 func (l *List) expired(oldest bool) func(e run.Entry) bool {
 	if !oldest || l.states == nil {
 		return nil

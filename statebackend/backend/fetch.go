@@ -35,10 +35,16 @@ type fetch struct {
 	wasCached bool                              // the fetch has begun with a copy from the cache
 	discarded func()                            // called if the cached copy is discarded; may be nil
 
-	mu      sync.RWMutex    // read-locked while the fields copy or remote are read from
-	cached  atomic.Bool     // path is a link to an unverified copy in the cache; it is cleared with mu locked
-	copy    openFile        // the cached copy, opened for reading
-	remote  objstore.Reader // the file in the store; while it is open, the file at path has only a verified tail
+	// mu is read-locked during each read of the cached copy or of the file in the store, so that
+	// neither is closed meanwhile.
+	mu sync.RWMutex
+	// cached is true while the fetch's path is a link to an unverified copy in the cache. It is set to
+	// false only with mu locked.
+	cached atomic.Bool
+	copy   openFile // the cached copy, opened for reading
+	// remote is the open file in the store, or nil. While it is open, only the tail of the local file
+	// has been verified, and the other blocks must be read from the store.
+	remote  objstore.Reader
 	arrived bool
 }
 
@@ -69,7 +75,7 @@ func (f *fetch) begin(ctx context.Context) error {
 		return err
 	}
 	r, tail, err := f.part.Open(ctx, f.store)
-	if errors.Is(err, statebackend.ErrCorrupt) { // try twice; see finish
+	if errors.Is(err, statebackend.ErrCorrupt) { // try once more, because the fault may be in the transfer
 		r, tail, err = f.part.Open(ctx, f.store)
 	}
 	if err != nil {
@@ -87,11 +93,12 @@ func (f *fetch) begin(ctx context.Context) error {
 	return nil
 }
 
-// finish returns when the needed part of the file is at path, and has been verified. Only one
-// goroutine may call it at a time.
+// finish returns when the needed part of the file is at the fetch's path, and has been verified.
+// Only one goroutine may call it at a time.
 //
-// A corrupt download is repeated once, because the fault may be in the transfer. If the file
-// counted as damaged, the job would give up the whole checkpoint.
+// A corrupt download is repeated once, because the fault may be in the transfer. Without the second
+// try, such a fault would make an intact file count as damaged, and the job would give up the whole
+// checkpoint.
 func (f *fetch) finish(ctx context.Context) error {
 	if f.verifyCached(ctx, unpaced) {
 		return nil
@@ -168,8 +175,8 @@ func (f *fetch) arrive() {
 }
 
 // download copies the bytes between two offsets, with parallel requests. It requests the pieces in
-// reverse order, because a store's reader reads ahead when it sees sequential reads. In forward
-// order, the reader would fetch each piece a second time.
+// reverse order, because the reader of HDFS, whose read-ahead can't be disabled, takes adjacent
+// reads for a scan. It would then request the whole rest of the file.
 func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.File, from, to int64) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -194,7 +201,9 @@ func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.F
 				if err != nil {
 					cancel(err)
 				}
-				if len(pieces) > 0 { // no request waits for the buffer, so free it: the next may be days away
+				// The pool has unused elements, so no request is waiting for this buffer. The buffer is freed,
+				// because the next download may be days away.
+				if len(pieces) > 0 {
 					buf = nil
 				}
 				pieces <- buf
@@ -206,7 +215,9 @@ func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.F
 	return context.Cause(ctx)
 }
 
-// readAt reads from the store, unless the part has arrived.
+// readAt reads from the file while the needed part of it has not arrived. It reads blocks from the
+// store, and the tail from the local file. Once the part has arrived, readAt reads nothing and
+// returns true for arrived, and the caller reads the local file instead.
 func (f *fetch) readAt(p []byte, off int64) (n int, arrived bool, err error) {
 	for f.mu.RLock(); !f.arrived && f.remote == nil; f.mu.RLock() {
 		f.mu.RUnlock()
@@ -247,7 +258,8 @@ func (f *fetch) onLocal(flags int, use func(*os.File) error) error {
 	return errors.Join(use(file), file.Close())
 }
 
-// sized is an objstore.Reader of a local file. If the file is shorter, reading its tail fails.
+// sized is an objstore.Reader of a local file, which reports the given size without checking it. A
+// file that is shorter than that size is still detected, because reading its tail fails.
 type sized struct {
 	*os.File
 	size int64

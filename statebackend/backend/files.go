@@ -25,19 +25,21 @@ const folder = "shared"
 const coldBlock = 4 << 10
 
 // seekable is the suffix of the ID of a plain run that a cold tier can read without rewriting it.
-// Such a run has small blocks, and no long keys or values. NB: the suffix is persisted.
+// The plain files of such a run have small blocks, and no long keys or values. The suffix is stored
+// in checkpoints as a part of the ID, so it must not change.
 const seekable = "s"
 
 // needsRewrite reports whether r was written without a cold tier, and must be rewritten for one.
 func needsRewrite(r run.Run) bool { return r.Plain && !strings.HasSuffix(r.ID, seekable) }
 
-// nextRun returns the options for writing a new run. The run goes to the local disk, or stays in
-// memory as an inline run if its size is at most inline bytes.
+// nextRun returns the options for writing a new run. The parameter inline is a size in bytes. A run
+// of at most that size stays in memory as an inline run, and a larger run goes to the local disk.
 //
 // While all entries are in memory, the run has plain files, because writing SSTables takes twice as
-// long and few of these runs are ever read. With MemoryLimit and a cold tier it is always an
-// SSTable, because it must be a single file, and a plain run stores long keys and values
-// separately.
+// long and few of these runs are ever read. The exception is a job with a cold tier that keeps its
+// checkpoints in the JobManager's memory (ListOptions.MemoryLimit). Its run must be a single file,
+// but a plain run for a cold tier begins a second file at its first long key or value. So that job
+// always writes an SSTable.
 func (l *List) nextRun(inline int64) run.Options {
 	o := run.Options{ID: l.name(), Dir: l.o.Dir, FS: l.o.FS, Folder: folder, InlineLimit: int(inline), Attempt: l.o.Attempt, Schemas: l.schemas, Away: objstore.Away(l.o.Store)}
 	o.Plain, o.Timers = true, l.timerStates()
@@ -80,9 +82,10 @@ func write(ctx context.Context, o run.Options, encode func(w *run.Writer) error)
 	return &entry{run: r, local: r.Inline == nil, own: true, stored: r.Inline != nil}, nil
 }
 
-// merge writes adjacent runs as one new run, and returns nil if no entry is left. oldest says that
-// old begins with the oldest run of the list. Only then are tombstones and expired entries dropped,
-// because no older run has values that they must hide.
+// merge writes the adjacent runs in old as one new run, and returns nil if no entry is left. The
+// parameter oldest is true if the first of these runs is the oldest run of the list. Only then are
+// tombstones and expired entries dropped, because no older run has values that they must hide. If
+// the new run has at most as many bytes as the parameter inline says, it becomes an inline run.
 func (l *List) merge(ctx context.Context, old []*entry, oldest bool, inline int64) (*entry, error) {
 	expired := l.expired(oldest)
 	o := l.nextRun(inline)
@@ -92,7 +95,9 @@ func (l *List) merge(ctx context.Context, old []*entry, oldest bool, inline int6
 		m.Chunked = func([]byte, int64) bool { return l.o.Cold }
 		begins, skip := true, false
 		return errors.Join(run.Each(ctx, m, func(e run.Entry) error {
-			if begins { // a long value comes in chunks, and only the first has its time
+			// A long value comes in several chunks, and only the first chunk has the timestamp that decides
+			// whether the value has expired.
+			if begins {
 				skip = expired != nil && e.Kind == run.KindSet && expired(e)
 			}
 			if begins = e.Rest == 0; skip {
@@ -120,8 +125,8 @@ func (l *List) each(ctx context.Context, entries []*entry, drop bool, f func(e r
 	return errors.Join(run.Each(ctx, m, f), m.Close())
 }
 
-// merged returns an iterator over the merged entries of the runs in the given key groups. For drop,
-// see each.
+// merged returns an iterator over the merged entries of the runs in the given key groups. If the
+// parameter drop is true, the iterator skips deleted keys.
 func (l *List) merged(ctx context.Context, entries []*entry, groups stream.KeyGroupRange, drop bool) *run.Merged {
 	var sources []run.Source
 	var last *run.Iter
@@ -185,8 +190,9 @@ func (l *List) localFile(f run.File) objstore.LocalFile {
 	return objstore.LocalFile{Path: filepath.Join(l.o.Dir, f.Base()), Sum: f.Sum}
 }
 
-// storeFile uploads one file. No other attempt uses its name, so an existing object was written by
-// an earlier upload whose result was unknown (I4).
+// storeFile uploads one file. No other attempt uses the file's name. So if the object already
+// exists, it was written by an earlier upload of this file whose result was unknown, and it counts
+// as stored if it has the right size (I4).
 func (l *List) storeFile(ctx context.Context, f run.File) error {
 	err := objstore.Import(ctx, l.o.Store, l.localFile(f), f.Name)
 	if errors.Is(err, objstore.ErrUnknown) || errors.Is(err, objstore.ErrExists) {
@@ -202,9 +208,10 @@ func (l *List) storeFile(ctx context.Context, f run.File) error {
 	return err
 }
 
-// writeOlderInline writes each inline run in entries as a file, except for the last of entries,
-// because only the newest run of an ack may be inline. It replaces those runs both in the list and
-// in entries, and leaves restored runs alone. The caller holds change.
+// writeOlderInline converts inline runs to runs with a file, because only the newest run of an ack
+// may be inline. It converts each inline run in the slice entries, except for the last element and
+// for restored runs. It replaces the converted runs both in the list and in that slice. The caller
+// holds List.change.
 func (l *List) writeOlderInline(entries []*entry) (err error) {
 	for i, e := range entries {
 		if e.run.Inline != nil && i < len(entries)-1 && e.own {

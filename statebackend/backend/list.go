@@ -31,8 +31,9 @@ type ListOptions struct {
 	FS run.FS
 	// Store is the job's checkpoint folder.
 	Store objstore.Store
-	// Attempt is "e<epoch>.n<number>". Together with the checkpoint folder, Operator (a hash of the
-	// uid) and Subtask, it makes run names unique for ever.
+	// Attempt identifies the job's attempt, in the form "e<epoch>.n<number>". Operator is a hash of
+	// the operator's uid, and Subtask is the subtask's index. Together with the location of the
+	// checkpoint folder, these three make the name of each run unique for ever.
 	Attempt  string
 	Operator string
 	Subtask  int
@@ -67,8 +68,9 @@ type ListOptions struct {
 type List struct {
 	o       ListOptions
 	schemas []run.Schema // the schemas that new runs list; immutable after Cuts.Evolve
-	// job is a part of the names of runs. Attempts of different jobs may have the same numbers, and
-	// a job that was started from another job's snapshot lists runs of both.
+	// job is a hash of the location of the job's checkpoint folder, and begins the name of each run.
+	// It is needed because attempts of different jobs may have the same numbers, and a job that was
+	// started from another job's snapshot lists runs of both jobs.
 	job string
 
 	// states returns the program's states; set by newCuts.
@@ -79,17 +81,23 @@ type List struct {
 	life       context.Context
 	end        context.CancelFunc
 	background sync.WaitGroup
-	// uploading counts the uploads of rebases. It is incremented only with mu locked and before life
-	// has ended, so that stopUploads misses none.
+	// uploading counts the uploads that rebases have in progress. It is incremented only with mu
+	// locked, and only while the context List.life has not been cancelled, so that stopUploads waits
+	// for every such upload.
 	uploading sync.WaitGroup
 	damaged   atomic.Pointer[damage] // known damage, or nil; changed only with mu locked
-	spilled   atomic.Bool            // the cold tier is in use, so new runs are SSTables with Bloom filters
-	behind    atomic.Bool            // see noteBehind
+	// spilled is true while some entries may be only in the cold tier. New runs are then SSTables with
+	// Bloom filters.
+	spilled atomic.Bool
+	// behind is true while so many runs overlap that merges no longer yield the CPU to other
+	// goroutines; see noteBehind.
+	behind atomic.Bool
 	// downloading is true while the cold tier reads files in a remote store.
 	downloading atomic.Bool
 	remaining   atomic.Int64 // bytes of those remote files that are still to be downloaded
-	// unthrottle closes unthrottled, after which cached copies are verified at full speed. It is
-	// called when a checkpoint has to wait for pinned runs.
+	// unthrottle closes the channel unthrottled, after which cached copies are verified at full speed.
+	// It is called when a checkpoint has to wait until no run is pinned, and when pinned runs keep a
+	// full cut from replacing the list.
 	unthrottle  func()
 	unthrottled chan struct{}
 
@@ -98,32 +106,38 @@ type List struct {
 	version   atomic.Uint64  // counts the changes of mu.entries
 	removing  sync.WaitGroup // goroutines that remove files which the cold tier has read
 
-	// foreign has the stores of other jobs' runs, by entry.base. They are opened by the first read
-	// and closed by Close. This mutex is locked last.
+	// foreign has the stores of the runs that were restored from other jobs, by entry.base. Each store
+	// is opened by its first read, and closed by Close. The embedded mutex comes last in the lock
+	// order, so no other mutex of the list may be locked while it is held.
 	foreign struct {
 		sync.Mutex
 		stores map[string]objstore.Store
 	}
 
-	// The following three mutexes are locked in the order of their declaration.
+	// A goroutine that needs more than one of the following three mutexes must lock them in the order
+	// of their declaration.
 	finish sync.Mutex // held by the running Finish
 	change sync.Mutex // held while runs are removed from the list, and while an ack is made
 	mu     struct {
 		sync.Mutex
 		entries []*entry // oldest first
 		counter int      // number of run names that have been assigned
-		// cut marks the end of the newest snapshot in the list. It is the run of the newest cut, or the
-		// run into which that was merged. If the cut was empty, it is the newest run before the cut, or
-		// nil.
+		// cut points to the last run that belongs to the newest snapshot. That is the run which the
+		// snapshot's cut was written as, or the run into which that run was merged. If the snapshot's cut
+		// was empty, it is the run that was then the newest, or nil if the list was empty.
 		cut *entry
-		// listing is true while the ack of that cut is being prepared. The runs after cut are then
-		// eviction runs with changes from after the barrier, which must stay out of the ack.
+		// listing is true while the ack of the newest snapshot is being prepared. The runs that follow
+		// mu.cut in the list are then eviction runs with changes from after the barrier, which must stay
+		// out of the ack.
 		listing bool
-		rebase  *rebase       // the rebase that was started last
-		merging *merging      // the runs that the rebase is merging, or nil
-		planned int           // length of the list when a rebase was planned last
-		merged  int64         // bytes written by rebases since the last ack
-		copied  chan struct{} // closed when all restored files are local; nil if none was remote
+		rebase  *rebase  // the rebase that was started last
+		merging *merging // the runs that the rebase is merging, or nil
+		planned int      // length of the list when a rebase was planned last
+		merged  int64    // bytes written by rebases since the last ack
+		// copied is closed when the background copying of restored files has ended, because all files
+		// have arrived, one is damaged, or the list is being closed. It is nil if no file had to be
+		// fetched.
+		copied  chan struct{}
 		uploads uploads
 	}
 }
@@ -145,7 +159,7 @@ type entry struct {
 	cold     []*coldFile
 	left     bool   // the run has left the list
 	pinned   bool   // the cold tier may read the run in its store, so acks must keep listing it
-	stored   bool   // in the store, or inline
+	stored   bool   // all files of the run are in the store, or the run is inline
 	firstAck uint64 // the first checkpoint whose ack has listed the run, or 0
 	// unverified is set for a run of an earlier attempt of this job that has been neither loaded nor
 	// verified. The coordinator keeps older checkpoints while an ack lists such a run.
@@ -153,9 +167,10 @@ type entry struct {
 	lost       bool // the run is damaged in the store; see Backend.Repair
 
 	// Guarded by List.change.
-	places []place // where each file was uploaded; nil if the run's own file names apply
+	places []place // where this list has uploaded each file, by the file's number
 	acks   int     // number of acks that listed the run
-	// unrepaired is the error of the last try to write the lost run again, which was at triedAt.
+	// unrepaired is the error of the last try to write this lost run again, or nil if no try has
+	// failed. triedAt is the time of that try.
 	unrepaired error
 	triedAt    time.Time
 }
@@ -193,14 +208,15 @@ func jobOf(s objstore.Store) string {
 	return fmt.Sprintf("%x", sum[:6])
 }
 
-// Restore sets the list to the runs of the old subtasks. It copies no file, and restricts each run
-// to the key groups that this subtask takes over.
+// Restore sets the list to the runs that the subtasks of the restored snapshot have listed. It
+// copies no file, and restricts each run to the key groups that this subtask takes over.
 //
 // After a rescale the runs come from several old lists. Those lists have no keys in common, so
-// their runs may be interleaved in any way that keeps the order within each list. Restore puts the
-// large runs first: only adjacent runs can be merged, and the last ones, which are merged with the
-// next cuts, should be small. It sorts each run by its own size plus that of the newer runs in its
-// list, which keeps the order within the list.
+// their runs may be interleaved in any way that keeps the order within each old list. Only adjacent
+// runs can be merged, and the runs at the end of the list are merged with the next cuts, so Restore
+// puts the large runs first and the small ones last. It gives each run a weight, which is the run's
+// size plus the sizes of the newer runs in its old list, and sorts by descending weight. That keeps
+// the order within each old list.
 func (l *List) Restore(from []statebackend.Restored) error {
 	entries, err := restoredRuns(from, l.o.Range)
 	l.mu.Lock()
@@ -276,10 +292,11 @@ func (l *List) add(ctx context.Context, c *table.Cut) error {
 	return nil
 }
 
-// planEvery is the number of eviction runs after which a rebase is planned.
+// planEvery is the number of eviction runs after which the list checks whether a rebase is needed.
 const planEvery = 16
 
-// append adds e to the list, and returns the number of runs added since a rebase was planned.
+// append adds e to the list. It returns the number of runs that have been added since startRebase
+// last checked whether a rebase is needed.
 func (l *List) append(e *entry) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -288,12 +305,14 @@ func (l *List) append(e *entry) int {
 	return len(l.mu.entries) - l.mu.planned
 }
 
-// place adds e, the run of snapshot s, to the list, and marks the end of the runs that the ack of s
-// lists. e replaces the runs in old, or is appended if old is empty. e is nil for an empty cut.
+// place adds e, the run of the snapshot s, to the run list, and records which run is the last that
+// the ack of s lists. The run e replaces the runs in old, or is appended if old is empty. For an
+// empty cut, e is nil.
 //
-// s becomes durable under the same lock. Otherwise Cuts.Resolve could let the cold tier read the
-// new run while the table still counts its entries as unwritten, or the reverse. A list state,
-// whose runs have only the appended elements, would then repeat or miss elements.
+// The snapshot becomes durable under the same lock. Otherwise Cuts.Resolve could let the cold tier
+// read the new run while the table still counts the run's entries as unwritten, or tell the table
+// that they are written while the cold tier lacks the run. For a list state, a run has only the
+// newly appended elements, so a read would then repeat or miss elements.
 func (l *List) place(old []*entry, e *entry, s *Snapshot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -311,8 +330,8 @@ func (l *List) place(old []*entry, e *entry, s *Snapshot) {
 	s.resolve(Durable)
 }
 
-// endListing is called when the ack that place began is finished. Rebases may then merge runs from
-// before and after its cut.
+// endListing is called when the preparation of an ack has ended, which List.place has begun. From
+// then on a rebase may merge runs from before the ack's cut with runs from after it.
 func (l *List) endListing() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -335,7 +354,8 @@ func (l *List) copyEntries() []*entry {
 	return slices.Clone(l.mu.entries)
 }
 
-// replace replaces old, which are adjacent in the list, by fresh, or removes them if fresh is nil.
+// replace replaces the runs in old, which must be adjacent in the list, by the single run fresh. If
+// the parameter fresh is nil, it only removes those runs.
 func (l *List) replace(old []*entry, fresh *entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

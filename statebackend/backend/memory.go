@@ -10,8 +10,8 @@ import (
 )
 
 // intoMemory merges the list into one inline run, for a job that keeps its checkpoints in the
-// JobManager's memory. The run is sent in the ack, and becomes a part of _metadata. The caller
-// holds change.
+// JobManager's memory. The run is sent in the ack, and becomes a part of the checkpoint's metadata
+// (_metadata). The caller holds List.change.
 func (l *List) intoMemory(ctx context.Context) (written int64, err error) {
 	old := l.listed()
 	if len(old) == 0 || len(old) == 1 && old[0].run.Inline != nil {

@@ -14,13 +14,15 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// Packer puts the small files that the subtasks of one attempt in one worker write for a checkpoint
-// into one object, a pack: the files, one after the other. The runs in the ack have the position
-// and the digests of each file. All lists of a worker share a Packer.
+// Packer combines small files into one object, called a pack, in which the files follow one
+// another. A pack has files that the subtasks of one attempt in one worker have written for the
+// same checkpoint. The runs in an ack have the position and the digests of each file. All lists of
+// a worker share a Packer.
 //
-// If a pack cannot be stored, the snapshots of all subtasks with a part in it fail. They hand the
-// files over again with the next checkpoint. An object that such a failure leaves in the store is
-// deleted with the other orphans of the attempt.
+// If a pack cannot be stored, the snapshots of all subtasks with files in it fail. Those subtasks
+// pass the files to the Packer again with the next checkpoint. Such a failure may leave an object
+// in the store that no ack lists. The coordinator deletes it with the attempt's other unlisted
+// objects, after the attempt has ended.
 type Packer struct {
 	// Linger is how long a pack waits for the files of further subtasks. The default is 5 ms. It may
 	// be changed only before the first use.
@@ -46,25 +48,26 @@ type handover struct {
 	size  int64
 
 	done chan struct{} // closed when the pack has been stored, or has failed
-	// places and err are valid once done is closed. No pack is written for a single file. Both fields
-	// are then empty, and the subtask uploads the file as an object of its own.
+	// places and err are valid once the channel done is closed. If the pack would have only one file,
+	// it is not written. In that case both fields stay empty, and the subtask uploads the file as an
+	// object of its own.
 	places []place
 	err    error
 
 	// Guarded by Packer.mu.
 	gone bool      // the subtask has stopped waiting for the pack
-	pack *fullPack // set when the pack is closed
+	pack *fullPack // nil until the pack accepts no more files and is to be written
 }
 
 // place is the position of a file in the store.
 type place struct {
 	object string // the name of the object, or "" if the file is not stored
-	// offset is the file's position in the object, and pack is the object's size. Both are 0 if the
-	// object has only this file.
+	// offset is the file's position in the pack that contains it, and the field pack is the size of
+	// that pack in bytes. Both fields are 0 if the file is an object of its own.
 	offset, pack int64
 }
 
-// fullPack is a pack that is being written.
+// fullPack is a pack that accepts no more files, whatever its size, and is being uploaded.
 type fullPack struct {
 	name    string
 	parts   []*handover
@@ -72,14 +75,17 @@ type fullPack struct {
 	cancel  context.CancelFunc
 }
 
-// member is one subtask's part in the packs of a checkpoint. A nil member packs nothing.
+// member represents one subtask in the packing of one checkpoint, from the freeze until the subtask
+// has handed over its small files or has left. A nil member, which a list without a Packer has,
+// packs nothing.
 type member struct {
 	p    *Packer
 	id   stream.CheckpointID
 	over bool // guarded by p.mu: the subtask has handed over its files, or has left
 }
 
-// join adds a subtask to checkpoint id.
+// join announces that one more subtask may have files for the packs of checkpoint id, so that those
+// packs wait for it. It returns nil if p is nil.
 func (p *Packer) join(id stream.CheckpointID) *member {
 	if p == nil {
 		return nil
@@ -253,7 +259,8 @@ type smallFile struct {
 	n int
 }
 
-// small chooses the files for a pack among those that the store does not have.
+// small chooses the files that go into a pack, among those files of the given runs that the store
+// does not have. It takes files of at most packedSize bytes, up to a total of handoverSize.
 func small(entries []*entry) (files []smallFile) {
 	size := int64(0)
 	for _, e := range entries {
@@ -268,8 +275,9 @@ func small(entries []*entry) (files []smallFile) {
 	return files
 }
 
-// storeAll uploads the files that the store does not have: small files in a pack with those of the
-// worker's other subtasks, others as objects. The caller holds change.
+// storeAll uploads the files that the store does not have. Small files go into a pack together with
+// those of the worker's other subtasks, and each other file becomes an object of its own. The
+// caller holds List.change.
 func (l *List) storeAll(ctx context.Context, entries []*entry, m *member, st *storing) error {
 	for _, e := range entries {
 		if e.places == nil {
@@ -305,7 +313,7 @@ func (l *List) storeAll(ctx context.Context, entries []*entry, m *member, st *st
 	for i, at := range places {
 		packed[i].e.places[packed[i].n] = at
 	}
-	return st.each(entries, nil) // uploads a single file that needs no pack
+	return st.each(entries, nil) // uploads the file if it was alone, and so no pack was written
 }
 
 // packAcks is the number of acks that may list a file in a pack before the file is uploaded again
@@ -315,7 +323,8 @@ func (l *List) storeAll(ctx context.Context, entries []*entry, m *member, st *st
 // runs are merged.
 const packAcks = 16
 
-// unpack uploads files as objects that have been in a pack for too long. The caller holds change.
+// unpack finds the files that packAcks acks have listed as a part of a pack, and uploads each of
+// them again as an object of its own. The caller holds List.change.
 func (l *List) unpack(ctx context.Context, entries []*entry) error {
 	for _, e := range entries {
 		if e.acks < packAcks || !e.local {

@@ -7,13 +7,15 @@ import (
 )
 
 const (
-	// packedSize is the size up to which a file is put into a pack. Storing an object has a fixed
-	// cost, an fsync of a folder or a request to an object store, 1 to 30 ms. Writing 256 KiB at
-	// 100 MB/s takes 2.5 ms. For larger files the bytes matter more, and a file of its own is
-	// linked instead of copied.
+	// packedSize is the size up to which a file is put into a pack. Storing an object has a fixed cost
+	// of 1 to 30 ms, for the fsync of a folder or for a request to an object store. In comparison,
+	// writing 256 KiB at 100 MB/s takes 2.5 ms. For larger files the cost of the bytes matters more.
+	// Also, a store on the same file system can hard-link a file that becomes an object of its own,
+	// while a packed file must be copied.
 	packedSize = 256 << 10
-	// packSize is the size at which a pack is closed. It limits the memory for a pack, and the bytes
-	// that stay in the store because one file in the pack is still listed.
+	// packSize is the size at which a pack accepts no more files and is written. It limits the memory
+	// for a pack. It also limits the obsolete bytes in the store, because a whole pack stays there for
+	// as long as one of its files is listed.
 	packSize = 8 << 20
 	// handoverSize limits the bytes that one subtask puts into packs at a time. Other files are
 	// stored as objects.
@@ -24,16 +26,17 @@ const (
 )
 
 // packing decides which files are stored together in a pack. It is a pure state machine, whose
-// methods return the packs to be written. Packer is its shell.
+// methods return the packs to be written. Packer adds the lock, the timers and the I/O.
 //
-// A subtask joins a checkpoint when it freezes its state. Later it hands over its small files, or
-// leaves. A pack is closed when no subtask is missing, when its first part has waited long enough,
-// or when it is full.
+// A subtask joins a checkpoint when it freezes its state. Later it hands over its small files,
+// which become one part of a pack, or it leaves without files. A pack is closed, which means that
+// it accepts no more parts and is written, in three cases: every subtask that has joined has handed
+// over its files or has left, the pack's first part has waited long enough, or the pack is full.
 //
-// A pack has only files of one checkpoint. Each subtask with a file in the pack lists it in every
-// ack from that checkpoint on, until the subtask drops the file permanently. So once a completed
-// checkpoint lacks the pack, no subtask lists it again, and the coordinator may delete it like any
-// other object.
+// A pack has only files of one checkpoint. Each subtask with a file in the pack lists the pack in
+// every ack from that checkpoint on, until the subtask drops the file permanently. So once a
+// completed checkpoint lacks the pack, no subtask lists the pack again, and the coordinator may
+// delete it like any other object.
 type packing struct {
 	open map[stream.CheckpointID]*openPack // by checkpoint
 }
@@ -45,8 +48,9 @@ type openPack struct {
 	due    time.Time // when the pack is closed at the latest; valid only if it has parts
 }
 
-// lostAfter is the number of checkpoints after which an empty pack is forgotten. A subtask that has
-// joined it may have failed without leaving.
+// lostAfter is the number of checkpoints after which an open pack without files is forgotten. Such
+// a pack could otherwise stay for ever, because a subtask that has joined its checkpoint may have
+// failed without calling leave.
 const lostAfter = 64
 
 func (p *packing) of(id stream.CheckpointID) *openPack {
@@ -61,7 +65,8 @@ func (p *packing) of(id stream.CheckpointID) *openPack {
 	return o
 }
 
-// join adds a subtask to checkpoint id.
+// join records that the pack of checkpoint id must wait for one more subtask. It also forgets the
+// packs without files that are more than lostAfter checkpoints older.
 func (p *packing) join(id stream.CheckpointID) {
 	for old, o := range p.open { // the order does not matter
 		if old+lostAfter < id && len(o.parts) == 0 {
@@ -79,8 +84,9 @@ func (p *packing) leave(id stream.CheckpointID) (closed []*handover) {
 	return p.closeIf(id, o.absent == 0)
 }
 
-// hand adds h, the files of a subtask that has joined, to a pack, which waits for others until due.
-// It returns the packs that this closes.
+// hand adds h, the files of a subtask that has joined, to the open pack of checkpoint id. If h is
+// the pack's first part, the parameter due becomes the time until which the pack waits for other
+// subtasks. hand returns the packs that are now closed and must be written.
 func (p *packing) hand(id stream.CheckpointID, h *handover, due time.Time) (closed [][]*handover) {
 	o := p.of(id)
 	o.absent = max(0, o.absent-1)

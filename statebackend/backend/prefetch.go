@@ -31,13 +31,14 @@ const (
 	// maxPrefetchBytes is how much of a key range is prefetched from each file. A request of this size
 	// takes no longer than one for a single block.
 	maxPrefetchBytes = 32 << 10
-	// maxPassed is the number of files from which a key is prefetched, among those whose Bloom filters
-	// match it. The newest of them usually has the key and hides the others. But with eight runs, the
-	// first match is a false positive for one key in fifteen, whose read would then wait for a request
-	// of its own.
+	// maxPassed limits the prefetching of one key: it stops after this many files whose Bloom filters
+	// match the key. The newest matching file usually has the key and hides the older ones, so one
+	// file would often be enough. But with eight runs, the first match is a false positive for one key
+	// in fifteen. The read of such a key would then have to wait for a request that was not
+	// prefetched.
 	maxPassed = 2
-	// maxPrefetched limits the prefetched bytes of one cold tier, even if its block cache may be
-	// larger. That is about what the requests of three seconds return.
+	// maxPrefetched limits the prefetched bytes of one cold tier, even if the limit of its block cache
+	// is higher. It is about as much as prefetch requests return in three seconds.
 	maxPrefetched = 32 << 20
 )
 
@@ -47,13 +48,16 @@ type extent struct {
 	from, to int64         // the byte range in the file
 	used     *list.Element // the extent's element in prefetched.used; nil once it is dropped
 
-	expedite func()        // starts the request without a token, when a read waits or the extent is dropped
+	// expedite ends the request's wait for the semaphore Cache.prefetches. It is called when a read
+	// needs the extent, so that the request starts immediately. It is also called when the extent is
+	// dropped, so that the goroutine ends without making the request.
+	expedite func()
 	done     chan struct{} // closed when data is set
 	data     []byte        // nil if the request has failed or was not made
 }
 
-// prefetched has the extents of a cold tier. Those of a file are in coldFile.extents. Its zero
-// value is empty.
+// prefetched keeps track of all extents of a cold tier, so that the least recently used ones can be
+// dropped. Each extent is also in coldFile.extents of its file. The zero value has no extents.
 type prefetched struct {
 	mu    sync.Mutex // needed because the goroutines of GetMany also read extents
 	used  list.List  // of *extent, the least recently used first
@@ -245,9 +249,9 @@ func (f *coldFile) ReadPrefetched(b []byte, off int64) bool {
 	return true
 }
 
-// disableReadAhead makes r request only the bytes that are read. Otherwise a block that happens to
-// follow the last one would become a request of hundreds of KiB, which shares the bandwidth with
-// the pieces of downloads.
+// disableReadAhead makes r request only the bytes that are read. Otherwise, if a read happened to
+// begin where the previous read has ended, r would read ahead by hundreds of KiB. Such a request
+// would take bandwidth from the running downloads.
 func disableReadAhead(r objstore.Reader) {
 	if r, ok := r.(interface{ DisableReadAhead() }); ok {
 		r.DisableReadAhead()

@@ -31,34 +31,39 @@ type PreloaderOptions struct {
 	// Background makes the preloader's downloads give way to all other transfers of the worker. It
 	// is set for a standby copy, for which nothing waits.
 	Background bool
-	// Log receives one line that says how much of the preloaded state the restore could use. It may be
-	// nil.
+	// Log receives one line at the restore, which says how much of the preloaded state the restore
+	// could use. It also receives warnings about the preloader's files. It may be nil.
 	Log *slog.Logger
 }
 
-// Preloader prepares the restore of one subtask that may start in this worker, after a move, a
-// rescale, a blue/green upgrade or the loss of its host. Preload fills it from successive
-// checkpoints. It is only a cache: Backend.Restore takes from it only what gives the same state as
-// a restore without it. Any goroutine may call its methods.
+// Preloader prepares the restore of one subtask that may start in this worker: because the subtask
+// is moved here, after a rescale or a blue/green upgrade, or after the loss of the subtask's host.
+// Preload fills it from successive checkpoints. A preloader is only a cache, so Backend.Restore
+// restores the same state with it as without it. Any goroutine may call its methods.
 //
 // A preloader has local copies of the runs (preloadfiles.go), and their indexes if there is a cold
-// tier. With PreloaderOptions.Declare it also has a table with the entries of the last checkpoint,
-// which it updates from the runs in which the next checkpoint differs (delta.go). With a cold tier,
-// it keeps that table only if the state fits into memory.
+// tier. With PreloaderOptions.Declare it also has a table with the entries of the last checkpoint
+// that it was given. For the next checkpoint, it updates that table by reading only the runs in
+// which the two checkpoints differ (delta.go). With a cold tier, it keeps the table only if the
+// state fits into memory.
 type Preloader struct {
 	o         PreloaderOptions
-	remaining atomic.Int64  // see Remaining
-	unread    atomic.Int64  // see Unread
-	turn      chan struct{} // a lock that can be cancelled; it guards the fields below
+	remaining atomic.Int64 // see Remaining
+	unread    atomic.Int64 // see Unread
+	// turn is a semaphore of size one that guards the fields below. It is a channel instead of a
+	// mutex, so that a context can end the wait for it.
+	turn chan struct{}
 
-	list     *List      // an empty list that opens runs; nil once the preloader is closed
-	table    *preloaded // the preloaded entries, or nil
-	tooLarge bool       // the table has exceeded its budget, and there is a cold tier
-	unmapped bool       // an index could not be mapped during this call of Preload
-	taken    bool       // a restore has taken the table
+	list  *List      // an empty list that opens runs; nil once the preloader is closed
+	table *preloaded // the preloaded entries, or nil
+	// tooLarge is set once the table has exceeded its budget in a job with a cold tier. From then on
+	// the preloader loads only files.
+	tooLarge bool
+	unmapped bool // an index could not be mapped during this call of Preload
+	taken    bool // a restore has taken the table
 
-	// Changing copies requires both turn and mu. A restore reads copies with only mu, so that it does
-	// not wait for a running download.
+	// The field copies may be changed only while both the semaphore turn and mu are held. A restore
+	// reads that field while it holds only mu, so that it does not wait for a running download.
 	mu     sync.Mutex
 	copies map[copyID]*runCopy // the local copies of runs, whose files are in Runs.Dir
 }
@@ -179,9 +184,10 @@ func (s *Preloader) load(ctx context.Context, runs []*entry, schemas []*metapb.S
 	return nil
 }
 
-// catchUp applies the difference between the table's runs and the given ones. It fails if that
-// would read more than limit bytes, unless limit is 0. After an error, or a panic in the program's
-// codecs, the table may be half updated, so the preloader no longer has one.
+// catchUp updates the preloaded table from the runs that it was loaded from to the given runs, by
+// applying their difference. It fails if that would read more than limit bytes, unless limit is 0.
+// After an error, or a panic in the program's codecs, the table may be half updated, so the
+// preloader gives up the table in both cases.
 func (s *Preloader) catchUp(ctx context.Context, runs []*entry, schemas []*metapb.Schema, limit int64) error {
 	t := s.table
 	if s.table = nil; t == nil {
@@ -220,9 +226,9 @@ func containsAll(all, some []*metapb.Schema) bool {
 	})
 }
 
-// handOver brings the preloaded table to the restored run list of b, and moves its entries into the
-// table of b. If that is not possible, it returns false and leaves the table of b empty. It waits
-// for a running Preload only if the preloader loads entries.
+// handOver updates the preloaded table so that it matches the restored runs of b, and then moves
+// the preloaded entries into the table of b. If that is not possible, it returns false and leaves
+// the table of b empty. It waits for a running Preload, unless the preloader loads only files.
 func (s *Preloader) handOver(ctx context.Context, b *Backend, schemas []*metapb.Schema) (loaded bool, _ error) {
 	if s.filesOnly() {
 		s.o.Log.Info("keyed state is restored with the preloaded files", "remaining_bytes", s.Remaining())
@@ -233,7 +239,9 @@ func (s *Preloader) handOver(ctx context.Context, b *Backend, schemas []*metapb.
 	}
 	defer s.unlock()
 	var limit int64
-	if b.cold != nil { // above this limit, a restore that only attaches the files is faster
+	// If more bytes of runs than this have changed, attaching the files to the cold tier is faster
+	// than updating the preloaded table.
+	if b.cold != nil {
 		limit = cmp.Or(b.loadLimit, defaultLoadLimit)
 	}
 	err := s.catchUp(ctx, b.list.copyEntries(), schemas, limit)

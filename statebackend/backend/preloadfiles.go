@@ -18,7 +18,8 @@ import (
 // what it would otherwise have to compute: the indexes, and the runs that were rewritten for a cold
 // tier.
 
-// copyID identifies the local copy of a run. Only the files of its visible key groups are copied.
+// copyID identifies the local copy of a run. It includes the run's visible key groups
+// (run.Run.Visible), because a copy has only the files of those key groups.
 type copyID struct {
 	runID
 	first, last uint16
@@ -45,9 +46,10 @@ type fileCopy struct {
 	remaining remainingBytes
 }
 
-// wants reports whether the preloader keeps a local copy of e. A preloader with a table and no cold
-// tier needs only the small runs. The running job may merge and delete those at any time, but the
-// next difference must still read them (delta.go).
+// wants reports whether the preloader keeps a local copy of the run e. It copies all runs with
+// files, unless it has a table and no cold tier. In that case the entries are in memory, and it
+// copies only the small runs. The running job may merge and delete those runs at any time, but the
+// preloader must still read them to compute the difference to the next checkpoint (delta.go).
 func (s *Preloader) wants(e *entry) bool {
 	return e.run.Inline == nil && (s.filesOnly() || s.o.Runs.Cold || e.run.Bytes <= mergeNewestBytes)
 }
@@ -81,11 +83,12 @@ func (s *Preloader) findFiles(runs []*entry) (missing []*fileCopy) {
 	return missing
 }
 
-// find links f if the file is on this host, and records how many bytes remain to be downloaded. It
-// returns the fetch that must still be finished, or nil.
+// find links the file f into the preloader's folder if the file is on this host, and records how
+// many bytes remain to be downloaded. It returns the fetch that must still be finished, or nil.
 //
-// A copy from the cache is verified only if the preloader reads its entries. Otherwise that would
-// be wasted work, because the restore verifies the copy anyway.
+// A copy from the cache is verified only if the preloader will read its entries, to load or to
+// rewrite them. Verifying any other copy would be wasted work, because the restore verifies it
+// anyway.
 func (s *Preloader) find(f *fileCopy) *fetch {
 	l, cache := s.list, s.list.o.Cache
 	if f.here && (f.cached == nil || cache.has(f.cached) && s.stillWhole(f)) {
@@ -111,9 +114,10 @@ func (s *Preloader) find(f *fileCopy) *fetch {
 	return todo
 }
 
-// stillWhole reports whether the copy f still has the right size, and is still linked into the
-// cache. A standby copy keeps a file for days, and somebody may clean up the disk meanwhile. Other
-// damage is found only when a restore reads the file.
+// stillWhole reports whether the local file of f still has the right size, and is still linked into
+// the cache. The check is needed because the preloader of a standby copy keeps a file for days, and
+// somebody may clean up the disk meanwhile. Other damage is found only when a restore reads the
+// file.
 func (s *Preloader) stillWhole(f *fileCopy) bool {
 	info, err := os.Stat(f.path)
 	if err == nil && info.Size() != f.Size() {
@@ -144,8 +148,9 @@ func (s *Preloader) bring(ctx context.Context, f *fileCopy) error {
 	}
 	todo.store, todo.pieces, todo.remaining = s.interruptible(todo.store), pieces, &f.remaining
 	if file := todo.file(); s.o.Background && file.PackSize > 0 {
-		// A store reads the end of an object when it opens it. In a pack, only the last file needs those
-		// bytes, and each other file would download them in vain.
+		// When a store opens an object, it downloads the end of the object. In a pack, those bytes belong
+		// to the last file, and would be downloaded in vain for any other file. So the download is
+		// limited to the size of the last file, or to one byte for the other files.
 		tail := int64(1)
 		if file.Offset+file.Size == file.PackSize {
 			tail = file.Size
@@ -319,8 +324,9 @@ func (s *Preloader) readIndexOf(ctx context.Context, f *fileCopy) error {
 }
 
 // readIndex reads the timer index of f, and reads and maps its block index, unless it has done so
-// before. It closes the file again, and drops an index that can't be mapped, because the worker's
-// running subtasks need the descriptors and the memory. The restore then reads that index itself.
+// before. It closes the file afterwards, because the worker's running subtasks need the file
+// descriptors. If the block index can't be mapped, readIndex drops it instead of keeping it on the
+// heap, because those subtasks need the memory. The restore then reads that index itself.
 func (s *Preloader) readIndex(ctx context.Context, f *coldFile) error {
 	if f.index.Load() != nil || s.unmapped {
 		return nil
@@ -416,8 +422,10 @@ func (l *List) takeIndexes(e *entry) {
 	}
 }
 
-// takeIndex moves the indexes of from to f, but only if both are links to the same file. Reading an
-// index verifies the tail of that file, and the tail of any other copy would stay unverified.
+// takeIndex moves the indexes that a preloader has read from its file, the parameter from, to the
+// cold tier's file f. It does so only if both are hard links to the same file. The tail of a file
+// is verified when its index is read. If f were a different copy and got its index from the
+// preloader, the tail of f would never be checked in that way.
 func (l *List) takeIndex(f, from *coldFile) {
 	if from.index.Load() == nil || !sameFile(f.path, from.path) {
 		return

@@ -6,22 +6,23 @@ import (
 	"time"
 )
 
-// This file gives priorities to the downloads of a worker. Those of a restore go first, because
-// records wait for them. The preload before a move follows, and standby copies
-// (PreloaderOptions.Background) come last.
+// This file gives priorities to the downloads of a worker. The background downloads of restored
+// files for a cold tier go first, because records wait for them. Next come the preloads for
+// subtasks that are about to move to this worker. Standby copies (PreloaderOptions.Background) come
+// last.
 
 const (
 	// yieldPause is the interval at which a waiting download checks whether the more urgent ones have
 	// ended.
 	yieldPause = 100 * time.Millisecond
-	// besideSubtasks is the number of requests that standby copies have in flight while subtasks use
-	// the store. It is not 0, because a busy job uploads all the time, and its copies would never
-	// catch up.
+	// besideSubtasks is the number of requests that standby copies may have in flight while the
+	// worker's subtasks use the store. It is not 0, because the subtasks of a busy job upload all the
+	// time, and the standby copies would then never catch up.
 	besideSubtasks = 2
 )
 
-// background has the limits for the downloads of standby copies. These share no token with other
-// downloads, so a copy that has to wait delays nothing else.
+// background has the semaphores and buffers for the downloads of standby copies. Other downloads
+// use none of them, so a standby copy that has to wait delays nothing else.
 type background struct {
 	files    chan struct{} // like Cache.preloads
 	pieces   chan []byte   // like Cache.pieces

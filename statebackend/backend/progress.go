@@ -7,8 +7,9 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// remainingBytes counts the bytes of one file that are still to be downloaded, and keeps the total
-// of its list or preloader up to date. A nil remainingBytes ignores subtract.
+// remainingBytes counts the bytes of one file that are still to be downloaded. It also keeps the
+// field total up to date, which points to the sum for all files of a list or preloader. Calling
+// subtract on a nil *remainingBytes does nothing.
 type remainingBytes struct {
 	total *atomic.Int64
 	bytes atomic.Int64
@@ -17,7 +18,9 @@ type remainingBytes struct {
 func (n *remainingBytes) set(bytes int64) { n.total.Add(bytes - n.bytes.Swap(bytes)) }
 
 // subtract records that some bytes have arrived. It never lowers the count below one byte, because
-// the size is only an estimate and a download may be repeated. Only set marks the file as complete.
+// a count of 0 means that the file is complete. The initial count is only an estimate and a
+// download may be repeated, so the count could otherwise reach 0 too early. Only the method set can
+// make the count 0.
 func (n *remainingBytes) subtract(bytes int64) {
 	for n != nil {
 		before := n.bytes.Load()
@@ -48,6 +51,7 @@ func (b *Backend) Remaining() int64 { return b.list.remaining.Load() }
 // Prepare or Preload.
 func (s *Preloader) Remaining() int64 { return s.remaining.Load() }
 
-// Unread returns the bytes that the preloader has yet to read from its copies, for the indexes and
-// the rewritten runs of a cold tier.
+// Unread returns the number of bytes that the preloader has yet to read from its local copies to
+// prepare them for a cold tier. It reads the index of each file, and the whole of each run that it
+// must rewrite as SSTables.
 func (s *Preloader) Unread() int64 { return s.unread.Load() }

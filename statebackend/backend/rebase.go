@@ -26,16 +26,17 @@ const (
 	// maxOverlap limits the overlap of the runs in an ack, which is the number of runs that a read of
 	// one key may have to search. If more runs overlap, Finish merges some before the ack.
 	//
-	// A rebase starts earlier, when more than rebaseOverlap runs overlap besides the newest one. It
-	// then has the time until the next cut, so Finish rarely has to merge. Lower limits cause a little
-	// more writing: with 4,096 equal cuts, each entry is rewritten 5.7 times at a limit of 8, 7.5
-	// times at 6, and 10 times at 5.
+	// A rebase starts earlier: when the overlap exceeds rebaseOverlap without counting the newest run.
+	// The rebase can then work until the next cut before maxOverlap is exceeded, so Finish rarely has
+	// to merge. Lower limits cause a little more writing: with 4,096 equal cuts, each entry is
+	// rewritten 5.7 times at a limit of 8, 7.5 times at 6, and 10 times at 5.
 	maxOverlap    = 8
 	rebaseOverlap = 6
 )
 
-// plan chooses the adjacent runs entries[from:to] that a rebase merges next. from equals to if no
-// merge is needed. If the list has grown while other lists were rebased, plan begins with small
+// plan chooses the adjacent runs entries[from:to] that a rebase merges next. The two results are
+// equal if no merge is needed. The overlap may be well above rebaseOverlap, because the list has
+// grown while its rebase waited for those of other subtasks. In that case plan begins with small
 // runs, which reduces the overlap soonest.
 func plan(entries []*entry) (from, to int) {
 	list := runsOf(entries)
@@ -48,18 +49,21 @@ func plan(entries []*entry) (from, to int) {
 	return from, to
 }
 
-// WantsFull reports whether the next cut should be full, for a table with the given number of
-// entries. A full cut replaces all runs, so it saves the rebase that would be due.
+// WantsFull reports whether the next cut should be full. The parameter stored is the number of
+// entries in the table. A full cut replaces all runs, so it saves the rebase that would be due.
 //
-// That is cheaper if there is little state, or if each cut has most of the state anyway: a job that
-// counts 1,000,000 keys with a checkpoint each second is 1.2 times as fast. With much state of
-// which little changes, a full cut would delay the ack, which a rebase does not.
+// A full cut is cheaper than that rebase if there is little state, or if each cut contains most of
+// the state anyway. For example, a job that counts 1,000,000 keys with a checkpoint each second is
+// 1.2 times as fast with full cuts as with rebases. If the state is large and little of it changes,
+// a full cut would delay the ack, which a rebase does not.
 func (l *List) WantsFull(stored int) bool {
 	entries := l.copyEntries()
 	if len(entries) <= rebaseOverlap || l.Bytes() > fullBytes && !changesDominate(entries, stored) || l.rebasing() {
 		return false
 	}
-	// Plan as a rebase would after the next cut, when the current runs are all runs but the newest.
+	// A rebase leaves out the newest run. After the next cut, it would therefore choose among exactly
+	// the runs that the list has now. The cut should be full if that rebase would include the oldest
+	// run.
 	from, to := runsOf(entries).PlanRebase(rebaseOverlap)
 	return from == 0 && to > 0
 }
@@ -68,9 +72,10 @@ func (l *List) WantsFull(stored int) bool {
 // bytes takes about 50 ms.
 const fullBytes = 16 << 20
 
-// changesDominate reports whether the last cut had most of the state. The newest run must have at
-// least half of the stored entries, and half the bytes of the largest run. The count alone would
-// mislead if most of the bytes are in a few large values that do not change.
+// changesDominate reports whether the last cut contained most of the state. The parameter stored is
+// the number of entries in the table. The result is true if the newest run has at least half as
+// many entries as the table, and at least half as many bytes as the largest run. The number of
+// entries alone would mislead if most of the bytes are in a few large values that do not change.
 func changesDominate(entries []*entry, stored int) bool {
 	newest, largest := entries[len(entries)-1].run, int64(0)
 	for _, e := range entries {
@@ -83,9 +88,10 @@ func changesDominate(entries []*entry, stored int) bool {
 // CPUs are needed for records.
 var rebaseTurn = make(chan struct{}, 1)
 
-// rebase is a background compaction. It runs in its own goroutine until at most rebaseOverlap runs
-// overlap besides the newest one. It delays an ack only for the moment in which it replaces runs in
-// the list.
+// rebase is a background compaction. It runs in its own goroutine until the overlap is at most
+// rebaseOverlap, without counting the newest run. It usually delays an ack only for the moment in
+// which it replaces runs in the list. An ack waits for a whole merge only if it has to merge or
+// repair the same runs (see mergeNewest and rewriteLost).
 type rebase struct {
 	done chan struct{}
 }
@@ -99,7 +105,8 @@ func (r *rebase) over() bool {
 	}
 }
 
-// merging has adjacent runs that a rebase merges into one.
+// merging describes one merge that a rebase has in progress. The field old has the adjacent runs
+// that are being merged into one.
 type merging struct {
 	old  []*entry
 	done chan struct{} // closed when the runs have been replaced, or the merge has failed
@@ -139,10 +146,10 @@ func (l *List) startRebase() {
 	})
 }
 
-// noteBehind decides whether merges yield the CPU to other goroutines. They usually do, so that
-// they delay no record. On a host without spare CPU time they would then hardly advance, while
-// evictions keep adding runs that slow down every read of the cold tier. So merges stop yielding
-// once too many runs overlap. The caller holds mu.
+// noteBehind sets List.behind, which decides whether merges yield the CPU to other goroutines.
+// Merges usually yield, so that they delay no record. But on a host without spare CPU time, a merge
+// that yields hardly advances, while evictions keep adding runs that slow down every read of the
+// cold tier. So merges stop yielding once too many runs overlap. The caller holds mu.
 func (l *List) noteBehind() {
 	l.behind.Store(len(l.mu.entries) > behindOverlap && runsOf(l.mu.entries).Overlap() > behindOverlap)
 }
@@ -188,8 +195,9 @@ func (l *List) rebase(ctx context.Context) error {
 	}
 }
 
-// uploadMerged uploads the result of a rebase, so that the next ack does not have to. If that
-// fails, the ack does it: runs are merged even while the store is unavailable.
+// uploadMerged uploads the result of a rebase, so that the next snapshot does not have to. If the
+// upload fails, the merged run still enters the list, and the next snapshot uploads it. In this way
+// runs are merged even while the store is unavailable.
 func (l *List) uploadMerged(ctx context.Context, e *entry) {
 	if !l.beginUpload(e) {
 		return
@@ -222,17 +230,17 @@ func (l *List) beginMerging() (m *merging, oldest bool, err error) {
 	return l.mu.merging, from == 0 && below == 0, nil
 }
 
-// mergeNewest merges the newest runs of the current ack until at most maxOverlap runs overlap. The
-// mailbox goroutine does not wait for this, because the cut is durable already. The caller holds
-// finish and change.
+// mergeNewest merges the newest runs of the ack that is being prepared, until at most maxOverlap
+// runs overlap. The mailbox goroutine does not wait for this, because the cut is durable already.
+// The caller holds List.finish and List.change.
 //
 // mergeNewest does not touch the runs that a rebase is merging. It waits for that rebase only if
-// too few other runs are left to merge. That is rare, because the rebase must have been waiting for
-// its turn during several cuts.
+// too few other runs are left to merge. That is rare: it happens only if the rebase had to wait for
+// the rebases of other lists during several cuts.
 //
-// Restored runs that the cold tier still reads in the checkpoint storage can't be merged. If o of
-// them overlap, an ack may list max(maxOverlap, o+minNewRuns) runs for a key until they have been
-// copied.
+// Pinned runs, which the cold tier still reads in the checkpoint storage, can't be merged. Neither
+// can lost runs, or the runs before either kind. While there are such runs, the overlap of an ack
+// may reach their overlap plus minNewRuns, even if that exceeds maxOverlap.
 func (l *List) mergeNewest(ctx context.Context) (written int64, err error) {
 	for {
 		entries := l.listed()
@@ -248,8 +256,9 @@ func (l *List) mergeNewest(ctx context.Context) (written int64, err error) {
 		young := list[first:]
 		allowed := max(minRuns, maxOverlap-list[:first].Overlap())
 		from, to := young.PlanSmall(allowed, mergeNewestBytes)
-		// The plan includes restored runs, which no rebase has had time to merge. Results have been
-		// waiting for this ack since the restore, so only the necessary minimum is merged.
+		// If the planned merge begins with a restored run, no rebase has had time to merge that run yet.
+		// The job's output has been waiting for this checkpoint since the restore, so only the necessary
+		// minimum is merged.
 		if from < to && !entries[first+from].own {
 			from, to = young.PlanSmall(allowed, 0)
 		}
@@ -284,8 +293,9 @@ func (l *List) mergeNewest(ctx context.Context) (written int64, err error) {
 	}
 }
 
-// tooLongToStop reports whether the runs of the current ack must be merged although it is that of a
-// stop. The list would otherwise grow for ever in jobs that take no other checkpoints.
+// tooLongToStop reports whether the list is so long that its runs must be merged even in the last
+// checkpoint of a stopping job, which normally merges nothing (Backend.FreezeLast). Without this
+// exception, the list would grow for ever in a job that takes checkpoints only when it stops.
 func (l *List) tooLongToStop() bool {
 	list := runsOf(l.listed())
 	return list.Overlap() > 2*maxOverlap || len(list) > maxAckRuns
@@ -296,15 +306,17 @@ func (l *List) tooLongToStop() bool {
 // restored list with gigabytes in runs of equal size would be merged before an ack.
 const mergeNewestBytes = 32 << 20
 
-// minNewRuns is the number of runs that cuts may add to restored runs that cannot be merged yet.
+// minNewRuns is the overlap that an ack may always have among the runs that follow the pinned or
+// lost runs. It applies even if those runs, which can't be merged, reach maxOverlap by themselves.
 const minNewRuns = 2
 
 // maxAckRuns is the greatest number of runs in an ack, whether or not they overlap.
 const maxAckRuns = 2 * maxRuns
 
-// unmergeable returns the number n of runs at the front of entries that a snapshot must not merge
-// now. If the last of them is being merged by a rebase, busy is closed when that merge ends. If it
-// is pinned or lost, busy is nil.
+// unmergeable returns the number n of runs at the front of the given slice that a snapshot must not
+// merge now. If a rebase is merging the last of those n runs, the result busy is a channel that is
+// closed when that merge ends. Otherwise busy is nil: the last of those runs is pinned or lost, or
+// n is 0.
 func (l *List) unmergeable(entries []*entry) (n int, busy chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -317,9 +329,9 @@ func (l *List) unmergeable(entries []*entry) (n int, busy chan struct{}) {
 	return n, nil
 }
 
-// waitFor waits until a rebase has closed done. The caller holds change, and waitFor releases that
-// lock meanwhile, because the rebase needs it to replace its runs. So the list may have changed
-// when waitFor returns.
+// waitFor waits until a rebase has ended its merge and closed the channel done. The caller holds
+// List.change, and waitFor releases that lock meanwhile, because the rebase needs it to replace its
+// runs. So the list may have changed when waitFor returns.
 func (l *List) waitFor(ctx context.Context, done chan struct{}) error {
 	l.change.Unlock()
 	defer l.change.Lock()
@@ -331,7 +343,9 @@ func (l *List) waitFor(ctx context.Context, done chan struct{}) error {
 	}
 }
 
-// mergeAll merges the list into one run without tombstones. The caller holds finish and change.
+// mergeAll merges the runs of the current ack into one run without tombstones, so that the snapshot
+// refers to no older file (Snapshot.MakeFull). It does nothing if the only run is one that this
+// attempt has written and that no ack has listed. The caller holds List.finish and List.change.
 func (l *List) mergeAll(ctx context.Context) (written int64, err error) {
 	old := l.listed()
 	if len(old) == 0 || len(old) == 1 && old[0].own && old[0].firstAck == 0 {

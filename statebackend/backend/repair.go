@@ -44,9 +44,10 @@ func (l *List) lostRuns() []*entry {
 // read gigabytes, and delays a checkpoint.
 const rewritePause = 10 * time.Minute
 
-// rewriteLost writes each lost run of s again, unless a full cut has replaced it. If that fails,
-// the run stays in the list, and s.unrepaired says why. The snapshot itself does not fail: that
-// would end in a restart from the damaged file (I53). The caller holds finish and change.
+// rewriteLost writes each lost run of the snapshot s again, unless a full cut has replaced that
+// run. If the writing fails, the run stays in the list, and s.unrepaired says why. An incremental
+// snapshot does not fail, because the job would then eventually restart from a checkpoint that
+// lists the damaged file (I53). The caller holds List.finish and List.change.
 func (l *List) rewriteLost(ctx context.Context, s *Snapshot) (written int64, err error) {
 	for _, e := range s.lost {
 		for busy := l.merges(e); busy != nil; busy = l.merges(e) {
@@ -77,8 +78,8 @@ func (l *List) rewriteLost(ctx context.Context, s *Snapshot) (written int64, err
 	return written, nil
 }
 
-// merges returns a channel that is closed when the rebase that is merging e ends. It returns nil if
-// e is not being merged.
+// merges reports whether a rebase is merging the run e. If so, it returns a channel that is closed
+// when that merge ends, and otherwise it returns nil.
 func (l *List) merges(e *entry) chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -88,15 +89,17 @@ func (l *List) merges(e *entry) chan struct{} {
 	return nil
 }
 
-// rewriteLocal writes a new run from the local files of e, and returns nil if that run would be
-// empty. The caller holds change.
+// rewriteLocal writes a new run from the local files of the lost run e, and returns nil if the new
+// run would be empty. The caller holds List.change.
 //
 // If the checkpoint storage is on the same file system, the local files may be hard links to the
-// damaged ones, and their checksums fail. rewriteLocal then tries the files in the storage, which
-// somebody may have restored from a backup.
+// damaged files in the storage, and then fail their checksums too. If the local files can't be
+// read, rewriteLocal tries the files in the storage, because somebody may have replaced those from
+// a backup meanwhile.
 func (l *List) rewriteLocal(ctx context.Context, e *entry) (*entry, error) {
 	l.mu.Lock()
-	// from is not in the list, so damage to it does not fail the attempt (noteDamage).
+	// The merge reads a new entry that is not in the list. So if it finds damage, noteDamage ignores
+	// that, and the attempt does not fail.
 	from := &entry{run: e.run, base: e.base, local: e.local}
 	pinned, acked := e.pinned, e.proto()
 	if c := cmp.Or(e.copy.Load(), e.coldCopy()); c != nil {
@@ -115,9 +118,9 @@ func (l *List) rewriteLocal(ctx context.Context, e *entry) (*entry, error) {
 	return fresh, err
 }
 
-// fixed returns the number of runs at the front of the list that must not be merged, up to the last
-// one that is pinned or lost. A pinned run must stay in the acks, and a merge that reads a lost run
-// could fail the attempt. The caller holds mu.
+// fixed returns the length of the shortest prefix of the list that contains all pinned and all lost
+// runs. The runs in that prefix must not be merged: a pinned run must stay in the acks, and a merge
+// that reads a lost run could fail the attempt. The caller holds mu.
 func (l *List) fixed() int {
 	for i, e := range slices.Backward(l.mu.entries) {
 		if e.pinned || e.lost {

@@ -38,17 +38,22 @@ type Snapshot struct {
 	l       *List
 	prev    *Snapshot // the previous snapshot, if that was still being written at the freeze
 	schemas []*metapb.Schema
-	full    bool     // MakeFull was called
+	full    bool     // MakeFull was called, so Finish merges all runs into one
 	last    bool     // the snapshot is for a stop; see Backend.FreezeLast
 	lost    []*entry // the runs to be written again; see Backend.Repair
-	packing *member  // the subtask's part in the packs of this checkpoint
+	packing *member  // represents the subtask in the Packer for this checkpoint
 
-	// afterFailed is set by Finish if the previous cut has failed. The deletions of that cut are in no
-	// run, and this cut has no tombstones for them. So this cut is valid only if it replaces all runs:
-	// behind older runs, the deleted keys would reappear.
+	// afterFailed is set by Finish if the previous cut has failed. That matters only for a full cut,
+	// because Finish rejects any other cut in that case. The deletions of the failed cut are in no
+	// run, and this cut has no tombstones for them. So this cut is valid only if it replaces all runs.
+	// If its run were appended to the older runs, the deleted keys would reappear.
 	afterFailed bool
-	unverified  bool   // set by Finish; see statebackend.Result
-	unrepaired  string // set by Finish; see statebackend.Result
+	// unverified is set by Finish if the list has restored runs that have been neither loaded nor
+	// verified; see statebackend.Result.
+	unverified bool
+	// unrepaired is the reason why Finish could not write a lost run again, or ""; see
+	// statebackend.Result.
+	unrepaired string
 
 	mu struct {
 		sync.Mutex
@@ -57,9 +62,10 @@ type Snapshot struct {
 	done chan struct{} // closed when the phase is no longer Writing
 }
 
-// ErrPrevious fails a snapshot that was frozen while the previous cut was being written, if that
-// cut has failed. This snapshot has only the changes since the previous freeze, so a restore of it
-// would lose the earlier ones. The next cut has the changes of both.
+// ErrPrevious is the error of a snapshot that was frozen while the previous cut was still being
+// written, when that previous cut then fails. The snapshot has only the changes since the previous
+// freeze, so restoring it would lose the changes of the failed cut. The next cut has the changes of
+// both.
 var ErrPrevious = errors.New("the cut before this one has failed, and this one has only the changes since")
 
 // Snapshot returns the snapshot of cut c. prev is the previous snapshot if its result was not known
@@ -132,8 +138,9 @@ func (s *Snapshot) Finish(ctx context.Context) (statebackend.Result, error) {
 	}, nil
 }
 
-// listCut writes the cut's run, and uploads all runs of the list that the store does not have.
-// written also counts the bytes that rebases have written since the last ack.
+// listCut writes the cut's run, merges runs if necessary, and uploads all runs of the list that the
+// store does not have. It returns the runs for the ack, and the number of bytes that were written.
+// That number includes the bytes that rebases have written since the last ack.
 func (l *List) listCut(ctx context.Context, s *Snapshot) (runs []*metapb.Run, written int64, err error) {
 	l.change.Lock()
 	defer l.change.Unlock()
@@ -185,17 +192,19 @@ func (l *List) listCut(ctx context.Context, s *Snapshot) (runs []*metapb.Run, wr
 }
 
 // addCut writes the cut's run and adds it to the list, which makes the snapshot durable. A full cut
-// replaces the whole list, unless some runs are pinned. If the newest run is inline, the cut is
-// merged with it, because only the last run of an ack may be inline. For early, see
-// run.Options.Early.
+// replaces the whole list, unless some runs are pinned. If the newest run of the list is inline,
+// the cut is merged with that run, because only the last run of an ack may be inline. If the
+// function early is not nil, it is called with each file of the run but the last as soon as that
+// file is complete, so that its upload can begin.
 func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (written int64, err error) {
 	old := l.copyEntries()
 	var e *entry
 	if s.Cut.Len() > 0 {
 		o := l.nextRun(l.o.InlineLimit)
 		o.Early = early
-		// Once the cold tier is in use, the sync is left to the upload. Evictions wait until this run is
-		// in the list, and a sync would also have to flush their unsynced files.
+		// While the cold tier is in use, the run is not synced to disk here, and the upload makes it safe
+		// instead. Evictions wait until this run is in the list, and an fsync would be slow, because it
+		// would also have to flush the files of the eviction runs, which are not synced.
 		o.Unsynced = l.spilled.Load()
 		if e, err = write(ctx, o, func(w *run.Writer) error { return s.Cut.Encode(w) }); err != nil {
 			return 0, err
@@ -207,8 +216,8 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 	l.mu.Lock()
 	pinned := l.pinned() > 0
 	l.mu.Unlock()
-	// A full cut can't replace pinned runs, so it adds the whole state to the list once more. The runs
-	// should therefore be unpinned before the next full cut.
+	// A full cut can't replace pinned runs, so it adds the whole state to the list once more. To unpin
+	// the runs before the next full cut, their cached copies are now verified at full speed.
 	if s.Cut.Full() && pinned {
 		l.unthrottle()
 	}
@@ -234,8 +243,9 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 	default:
 		old = nil
 	}
-	// The end of the cut is marked in the same step that makes it durable, because the mailbox
-	// goroutine may evict later changes immediately afterwards (I38).
+	// List.place records the last run of this snapshot in the same step that makes the snapshot
+	// durable. Immediately afterwards the mailbox goroutine may append an eviction run with changes
+	// from after the barrier, and the ack must not list that run (I38).
 	l.place(old, e, s)
 	l.o.Wake() // the mailbox goroutine can now free the frozen copies, for which records may be waiting
 	err = l.removeLocal(old)
@@ -246,7 +256,7 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 }
 
 // upload uploads the files that the store does not have, and returns the list for the ack. The
-// caller holds change.
+// caller holds List.change.
 func (l *List) upload(ctx context.Context, id stream.CheckpointID, m *member, st *storing) ([]*metapb.Run, error) {
 	defer l.o.Cache.beginUpload()()
 	entries := l.listed()
@@ -280,7 +290,8 @@ func (l *List) upload(ctx context.Context, id stream.CheckpointID, m *member, st
 	return runs, nil
 }
 
-// keep tells the cache that the ack of checkpoint id lists the runs. The caller holds change.
+// keep tells the cache that the ack of checkpoint id lists the given runs, so that the cache keeps
+// their files for a restore. The caller holds List.change.
 func (l *List) keep(id stream.CheckpointID, entries []*entry) {
 	remote := l.isRemote("")
 	for _, e := range entries {
@@ -294,7 +305,8 @@ func (l *List) keep(id stream.CheckpointID, entries []*entry) {
 	}
 }
 
-// proto returns the entry as it is in an ack. The caller holds change and mu.
+// proto returns the run of e in the form in which an ack lists it. The caller holds List.change and
+// List.mu.
 func (e *entry) proto() *metapb.Run {
 	p := e.run.Proto()
 	p.BasePath, p.FirstAck = e.base, e.firstAck

@@ -21,8 +21,10 @@ type storing struct {
 	wg   sync.WaitGroup
 	turn chan struct{}
 
-	mu    sync.Mutex
-	files map[string]bool // guarded by mu: by name, whether a file that was begun is stored
+	mu sync.Mutex
+	// files has an element for each file whose upload has begun, by the file's name. The element
+	// becomes true when the upload has succeeded. The map is guarded by mu.
+	files map[string]bool
 }
 
 func (l *List) newStoring(ctx context.Context) *storing {
@@ -58,8 +60,8 @@ func (s *storing) begin(f run.File) {
 	})
 }
 
-// each uploads those files of entries that are neither stored yet nor in except, and waits for the
-// uploads.
+// each uploads every file of the given runs that the store does not have yet, and waits for the
+// uploads. It skips the files in the set except, which go into a pack.
 func (s *storing) each(entries []*entry, except map[smallFile]bool) error {
 	var begun []smallFile
 	for _, e := range entries {
@@ -82,10 +84,11 @@ func (s *storing) each(entries []*entry, except map[smallFile]bool) error {
 	return context.Cause(s.ctx)
 }
 
-// early decides whether the first files of the run of sn are uploaded while its other files are
-// still being written. If so, it returns the function that begins an upload. It returns nil if the
-// store is local, or if the run will be merged before the ack, which would make the upload useless.
-// The caller holds change, so the list does not change meanwhile.
+// early decides whether the finished files of the run of the snapshot sn are uploaded while the
+// run's other files are still being written. If so, it returns the function that begins the upload
+// of a file. It returns nil if the store is local, or if the run will be merged before the ack,
+// which would make the upload useless. The caller holds List.change, so that no rebase replaces
+// runs meanwhile.
 func (s *storing) early(sn *Snapshot) func(run.File) {
 	entries := s.l.copyEntries()
 	n := len(entries)

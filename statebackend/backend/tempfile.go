@@ -7,7 +7,8 @@ import (
 	"github.com/weirstream/weir/statebackend/table"
 )
 
-// createTemp is createUnnamed for the table.
+// createTemp creates a temporary file for the table's timers that exceed the budget. It calls
+// createUnnamed, and returns the file as a table.TempFile.
 func (l *List) createTemp() (table.TempFile, error) {
 	f, err := l.createUnnamed()
 	if err != nil {

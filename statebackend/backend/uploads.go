@@ -10,15 +10,16 @@ import (
 )
 
 // uploads tracks the objects that a list has uploaded and that the coordinator does not know. While
-// the attempt runs, the coordinator deletes only objects that an ack has listed. So the list must
-// delete an object whose run is merged before that. The coordinator deletes those that remain when
-// the attempt has ended.
+// the attempt runs, the coordinator deletes only objects that an ack has listed. So if a run is
+// merged into another before any ack has listed it, the list itself must delete the run's objects.
+// After the attempt has ended, the coordinator deletes any unlisted objects that remain.
 type uploads struct {
 	unlisted map[string]bool // names of the objects that no ack has listed
 	merged   *entry          // the uploaded result of a rebase that has not entered the list yet, or nil
 
-	// ack is the checkpoint of the last ack, and first has the objects that no earlier ack has listed.
-	// They are kept because the subtask may still discard that ack; see retractAck.
+	// ack is the id of the checkpoint for which the last ack was prepared. The field first has the
+	// names of the objects which that ack was the first to list. Both are kept because the subtask may
+	// still discard that ack; see retractAck.
 	ack   stream.CheckpointID
 	first []string
 }
@@ -52,8 +53,8 @@ func (l *List) noteUpload(name string) {
 	l.mu.uploads.unlisted[name] = true
 }
 
-// noteAck records that an ack lists the objects of runs, so that from now on the coordinator
-// deletes them. The caller holds mu.
+// noteAck records that an ack lists the objects of the given runs. From now on the coordinator, and
+// not the list, is responsible for deleting those objects. The caller holds mu.
 func (l *List) noteAck(id stream.CheckpointID, runs []*metapb.Run) {
 	u := &l.mu.uploads
 	u.ack, u.first = id, nil
@@ -67,8 +68,9 @@ func (l *List) noteAck(id stream.CheckpointID, runs []*metapb.Run) {
 	}
 }
 
-// retractAck undoes noteAck for an ack that will not be sent, because the coordinator never learns
-// of its objects. It does nothing if a later ack has been prepared, since that one may list them.
+// retractAck undoes noteAck for an ack that will not be sent. The coordinator never learns of the
+// objects that only this ack has listed, so the list is responsible for deleting them again.
+// retractAck does nothing if a later ack has been prepared, since that ack may list the objects.
 func (l *List) retractAck(id stream.CheckpointID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

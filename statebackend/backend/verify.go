@@ -10,19 +10,22 @@ import (
 )
 
 const (
-	// verifyPause is the pause after each verifyPiece that is read: at most 100 MB a second, so
-	// that records which wait for the same disk are hardly delayed.
+	// verifyPause is the pause that a background verification makes each time it has read verifyPiece
+	// bytes. That limits it to about 100 MB a second, so that records which wait for the same disk are
+	// hardly delayed.
 	verifyPause = 2500 * time.Microsecond
 	verifyPiece = 256 << 10
-	// maxPauses limits the credit for a pause that took longer than requested to 100 ms; see
-	// pacedReader.ReadAt.
+	// maxPauses is the greatest number of pauses that one overlong pause may count as, which amounts
+	// to 100 ms. If a pause lasts longer than requested, the reader makes up for it by skipping the
+	// next pauses; see pacedReader.ReadAt.
 	maxPauses = 40
 )
 
-// VerifyInBackground verifies the digests of the restored runs, and Damaged reports the result. The
-// lists of a worker take turns. Ordinary reads check only the tail of a file and the blocks that
-// they need. Damage in other blocks would stay unnoticed until the older checkpoints, which may be
-// intact, have been subsumed.
+// VerifyInBackground starts to verify the digests of the restored runs that were not fetched, and
+// Damaged reports any damage that it finds. The lists of a worker verify one after another. The
+// verification is needed because ordinary reads check only the tail of a file and the blocks that
+// they need. Without it, damage in other blocks could stay unnoticed until the older checkpoints,
+// which may be intact, have been subsumed.
 func (l *List) VerifyInBackground() {
 	var restored []*entry
 	l.mu.Lock()
@@ -44,8 +47,8 @@ func (l *List) VerifyInBackground() {
 		case <-l.life.Done():
 			return
 		}
-		// The newest runs are verified first. Older checkpoints do not list them, so the job can still
-		// recover from their damage.
+		// The newest runs are verified first. Older checkpoints do not list those runs, so if one of them
+		// is damaged, the job can still fall back to an older checkpoint.
 		for _, e := range slices.Backward(restored) {
 			if !l.retry("verify", e, func() error { return e.run.Verify(l.life, pacedOpener(l.opener(e))) }) {
 				return
@@ -60,10 +63,10 @@ func (l *List) VerifyInBackground() {
 // retryPause is the time until a failed disk or store is tried again.
 const retryPause = 10 * time.Second
 
-// retry calls f, which reads the restored run e, until it succeeds or the run has left the list.
-// It returns false if the run is damaged or missing, which Damaged then reports, or if the list is
-// being closed. After other errors it tries again, because the store may recover and no record
-// waits for it.
+// retry calls f, which reads the restored run e, until f succeeds or the run has left the list, and
+// then returns true. It returns false if the run is damaged or missing, which Damaged then reports,
+// or if the list is being closed. After any other error it calls f again, because the store may
+// recover and no record waits for f. The parameter verb names the operation in messages.
 func (l *List) retry(verb string, e *entry, f func() error) bool {
 	for {
 		err := f()
@@ -105,9 +108,10 @@ type pacedReader struct {
 	read  int // bytes read since the last pause; negative after a long pause
 }
 
-// ReadAt implements io.ReaderAt. If all CPUs are busy, a pause lasts much longer than requested,
-// and so it counts as several pauses. Otherwise the verification would be very slow on a busy host,
-// and the coordinator keeps older checkpoints until it has ended.
+// ReadAt implements io.ReaderAt, and pauses each time verifyPiece bytes have been read. If all CPUs
+// are busy, a pause lasts much longer than requested. Such a pause counts as several, so the next
+// pauses are skipped. Otherwise the verification would be very slow on a busy host, and the
+// coordinator has to keep older checkpoints until the verification has ended.
 func (r *pacedReader) ReadAt(p []byte, off int64) (int, error) {
 	if r.read += len(p); r.read >= verifyPiece {
 		begin := time.Now()

@@ -48,12 +48,14 @@ type Options struct {
 	// Overtakes says for each channel whether a barrier may overtake its records. If it is nil, no
 	// channel is overtaken.
 	Overtakes []bool
-	// AwaitProducers lets a barrier overtake only after it has been seen on all channels. It must be
-	// set if a subtask downstream has strict channels, or the job could deadlock. Suppose that a
-	// producer P feeds both this subtask S and, on a strict channel, the subtask D that follows S. If
-	// S forwards the barrier before P has sent it, D blocks the channel from S and waits for P's
-	// barrier. S then fills its output and stops reading, so P fills its own output and never gets to
-	// the barrier.
+	// AwaitProducers lets a barrier overtake only after it has been seen on all channels, so that
+	// every producer has already sent it. The option must be set if a subtask downstream has strict
+	// channels, or the job could deadlock.
+	//
+	// Suppose that this subtask S feeds a subtask D, and that a producer P feeds both S and D. The
+	// channel from P to D is strict. If S forwards the barrier before P has sent it, D blocks the
+	// channel from S, and waits for the barrier from P. The output buffers of S then fill up, and S
+	// stops reading from P. So the output buffers of P fill up too, and P never sends its barrier.
 	AwaitProducers bool
 }
 
@@ -62,13 +64,13 @@ type Options struct {
 type Aligner struct {
 	mode      Mode
 	overtakes []bool
-	await     bool // see Options.AwaitProducers
+	await     bool // overtake only after the barrier was seen on all channels
 
 	phase   phase
 	arrived []bool // by channel: the current barrier has arrived, or its capture is complete
 	ended   []bool // by channel: EndOfInput has arrived
 	sent    []bool // by channel: the current barrier has been seen, or has arrived
-	unsent  int    // number of channels for which sent is false
+	unsent  int    // number of channels on which the current barrier has not been seen
 	missing int    // number of channels on which the current barrier has not arrived
 	strict  int    // number of strict channels on which the current barrier has not arrived
 	open    int    // number of channels being captured
@@ -76,9 +78,11 @@ type Aligner struct {
 
 	current    stream.Barrier
 	first      time.Duration // when the first barrier of the current checkpoint arrived
-	startDelay time.Duration // see Effect.StartDelay
-	// injected is when the current checkpoint was triggered, on this subtask's clock. Each barrier
-	// gives an estimate by its age, which omits the time in queues, so the earliest estimate is kept.
+	startDelay time.Duration // age of the first barrier of the current checkpoint on its arrival
+	// injected is the time at which the current checkpoint was triggered, on this subtask's clock. The
+	// barrier on each channel gives an estimate: the time of its arrival minus its Age. Age omits the
+	// time that the barrier has spent in queues, so an estimate can only be too late, and the earliest
+	// one is kept.
 	injected time.Duration
 
 	last    stream.CheckpointID // highest id started or aborted here
@@ -109,7 +113,8 @@ func New(o Options) *Aligner {
 	return a
 }
 
-// Aligning returns the checkpoint whose barrier some channels wait for, or 0.
+// Aligning returns the checkpoint that is being aligned, whose barrier has not yet arrived on some
+// channels. It returns 0 if no alignment is in progress.
 func (a *Aligner) Aligning() stream.CheckpointID {
 	if a.phase == aligning {
 		return a.current.ID
@@ -195,17 +200,21 @@ func (a *Aligner) check(e Event) {
 func (a *Aligner) meet(now time.Duration, ch int, b stream.Barrier, effects []Effect) ([]Effect, bool) {
 	switch {
 	case b.ID <= a.last:
-		// The checkpoint has been started or aborted here. A late barrier must not block its channel,
-		// because the barriers on the other channels may have passed already (I11).
+		// The checkpoint has been started or aborted here. A late barrier must not block its channel. The
+		// barriers on the other channels may have passed already, and then nothing would unblock this
+		// channel (I11).
 		return effects, false
 	case a.phase == aligning && b.ID < a.current.ID:
-		// Another channel has skipped this id, so the checkpoint can't be aligned any more.
+		// The barrier of a newer checkpoint has already come on another channel, so that channel has
+		// skipped the id of b. The checkpoint of b can't be aligned any more.
 		return effects, false
 	case a.phase == aligning && b.ID > a.current.ID:
-		// Ids increase on each channel, so the current barrier will never arrive on this one.
+		// Ids increase on each channel, and b is newer than the current barrier. So the current barrier
+		// will never arrive on channel ch.
 		effects = a.abort(effects)
 	case a.phase == capturing:
-		// The aligner follows one checkpoint at a time, and the newer one replaces the capture.
+		// The aligner handles one checkpoint at a time, so the barrier of a newer checkpoint aborts the
+		// capture of the current one.
 		effects = a.abortCapture(effects)
 	}
 	if a.phase == flowing {
@@ -215,9 +224,10 @@ func (a *Aligner) meet(now time.Duration, ch int, b stream.Barrier, effects []Ef
 		a.sent[ch] = true
 		a.unsent--
 	}
-	// A barrier that has overtaken records on one path overtakes here too. AtCommit says that the
-	// barrier lies between two transactions of a database that the job reads. That holds for this
-	// subtask only if it holds on all its channels.
+	// Merge the flags of b into the current barrier. If the barrier has overtaken records on one path
+	// from the sources, it overtakes here too. The flag AtCommit says that the barrier lies between
+	// two transactions of a database that the job reads. The subtask keeps that flag only if the
+	// barriers on all its channels have it.
 	a.current.Unaligned = a.current.Unaligned || b.Unaligned
 	a.current.AtCommit = a.current.AtCommit && b.AtCommit
 	a.injected = min(a.injected, now-b.Age)
@@ -289,8 +299,8 @@ func (a *Aligner) overtake(now time.Duration, effects []Effect) []Effect {
 	return a.startAll(now, effects)
 }
 
-// startAll starts the current checkpoint. It unblocks the channels on which the barrier has
-// arrived, and captures the remaining ones.
+// startAll starts the current checkpoint, and deals with all channels. It unblocks the channels on
+// which the barrier has arrived, and emits a Capture effect for each of the other channels.
 func (a *Aligner) startAll(now time.Duration, effects []Effect) []Effect {
 	blocked := len(a.arrived) > 1 && a.missing < len(a.arrived)
 	effects = a.start(now, effects)
@@ -302,7 +312,8 @@ func (a *Aligner) startAll(now time.Duration, effects []Effect) []Effect {
 		return effects
 	}
 	a.phase, a.open = capturing, a.missing
-	// During the capture, arrived marks the channels that have nothing more to capture.
+	// During the capture, the slice a.arrived is true for each channel that has nothing more to
+	// capture.
 	for ch, arrived := range a.arrived {
 		if !arrived {
 			effects = append(effects, Effect{Kind: Capture, Channel: ch, Barrier: a.current})
@@ -314,14 +325,17 @@ func (a *Aligner) startAll(now time.Duration, effects []Effect) []Effect {
 // start ends the alignment of the current checkpoint with a Start effect.
 func (a *Aligner) start(now time.Duration, effects []Effect) []Effect {
 	a.current.Age = now - a.injected
-	// The snapshot lies between two transactions only if it has exactly the records before the
-	// barrier. An unaligned snapshot has fewer, and one in mode AtLeastOnce may have more.
+	// The flag AtCommit says that the barrier lies between two transactions of a database that the job
+	// reads. The same holds for the snapshot only if it reflects exactly the records before the
+	// barrier. An unaligned snapshot reflects fewer records, and a snapshot in mode AtLeastOnce may
+	// reflect more.
 	a.current.AtCommit = a.current.AtCommit && !a.current.Unaligned && a.mode == ExactlyOnce
 	a.last, a.started, a.phase = a.current.ID, a.current.ID, flowing
 	return append(effects, Effect{Kind: Start, Barrier: a.current, StartDelay: a.startDelay, Alignment: now - a.first})
 }
 
-// captured ends the capture of channel ch, and that of the checkpoint after the last channel.
+// captured records that the capture of channel ch has ended. If ch was the last channel being
+// captured, it emits CaptureComplete.
 func (a *Aligner) captured(ch int, effects []Effect) []Effect {
 	if a.phase != capturing {
 		return effects // the capture was aborted meanwhile
@@ -371,9 +385,10 @@ func (a *Aligner) cancel(id stream.CheckpointID, effects []Effect) []Effect {
 	}
 	switch {
 	case id > a.last:
-		// No barrier of this checkpoint has arrived yet. Raising last keeps a later one from blocking its
-		// channel. The cancellation is passed on all the same, because a subtask downstream may have got
-		// the barrier on another path, and would wait for it on ours.
+		// No barrier of this checkpoint has arrived yet. Setting a.last makes the aligner ignore such a
+		// barrier if it arrives later, so that it does not block its channel. The Abort effect still
+		// passes the cancellation on, because a subtask downstream may have got the barrier on another
+		// channel, and would wait for it on the channel from this subtask.
 		a.last = id
 		effects = append(effects, Effect{Kind: Abort, Barrier: stream.Barrier{ID: id}})
 	case id == a.started:
@@ -403,7 +418,8 @@ func (a *Aligner) count(now time.Duration, b stream.Barrier, effects []Effect) [
 	if c.arrived++; c.arrived < len(a.arrived) {
 		return effects
 	}
-	// Ids increase on every channel, so older checkpoints can't complete any more.
+	// The barrier b has now arrived on all channels. Ids increase on every channel, so the missing
+	// barriers of older checkpoints will never arrive, and those checkpoints are aborted.
 	for range i {
 		effects = a.discount(effects)
 	}
@@ -413,7 +429,8 @@ func (a *Aligner) count(now time.Duration, b stream.Barrier, effects []Effect) [
 	return a.start(now, effects)
 }
 
-// discount aborts the oldest checkpoint in counts.
+// discount aborts the oldest checkpoint that is in progress in mode AtLeastOnce, and removes it
+// from a.counts.
 func (a *Aligner) discount(effects []Effect) []Effect {
 	b := a.counts[0].barrier
 	a.counts = a.counts[1:]

@@ -25,12 +25,14 @@
 // captures the records before the barrier: it stores a copy of them with the snapshot, and a
 // restore processes that copy first.
 //
-// The records of some channels must not be overtaken (Options.Overtakes). The aligner calls these
-// channels strict, and always waits for their barriers.
+// On some channels a barrier must not overtake records (see Options.Overtakes). The aligner calls
+// these channels strict. Even an unaligned checkpoint starts only after its barrier has arrived on
+// all strict channels. A subtask upstream of a strict channel must also wait until all its
+// producers have sent the barrier (Options.AwaitProducers).
 //
 // # Aborted checkpoints
 //
-// A checkpoint that has failed elsewhere may never send its barrier on some channel. The aligner
+// If a checkpoint has failed elsewhere, its barrier might never arrive on some channel. The aligner
 // would then keep the other channels blocked for ever. So a cancellation, or the barrier of a newer
 // checkpoint, aborts the alignment and unblocks all channels (Aligner.cancel, Aligner.meet).
 //

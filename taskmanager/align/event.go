@@ -18,9 +18,10 @@ const (
 	// BarrierInjected reports that the JobManager has triggered Barrier in a subtask without channels.
 	BarrierInjected
 	// BarrierSeen reports that Barrier is in the queue of Channel, behind records that the subtask has
-	// not processed yet. It is sent once for each barrier that may overtake, because the aligner would
-	// otherwise not learn of a barrier that waits in a full queue. BarrierArrived follows, unless the
-	// channel is captured first.
+	// not processed yet. The subtask sends this event once for each barrier that may overtake, because
+	// the aligner would otherwise not learn of a barrier that waits in a full queue. BarrierArrived
+	// follows when the barrier reaches the head of the queue. If the aligner emits Capture for the
+	// channel before that, Captured follows instead.
 	BarrierSeen
 	// BarrierCancelled reports that checkpoint Barrier.ID will not complete. The cancellation has come
 	// from the subtask upstream of Channel. If Channel is Local, it has come from the JobManager or
@@ -29,7 +30,8 @@ const (
 	// EndOfInput reports that no more records follow on Channel. Barriers still arrive on the channel,
 	// because its producer keeps running until the job's last checkpoint (I47).
 	EndOfInput
-	// TimeUp reports that the time which Aligner.Due has returned is reached.
+	// TimeUp reports that the alignment timeout of the current barrier has expired. The subtask sends
+	// it at the time that Aligner.Due has returned.
 	TimeUp
 	// Captured is the response to a Capture effect: the subtask has copied all records before the
 	// barrier on Channel. No BarrierArrived follows for that barrier.
@@ -56,9 +58,11 @@ const (
 	Block EffectKind = iota + 1
 	// UnblockAll tells the subtask to read all its channels again.
 	UnblockAll
-	// Start tells the subtask to forward Barrier and to take its snapshot. It precedes the UnblockAll
-	// and Capture effects of the same step. The subtask must process no record between these effects:
-	// such a record would be neither in the snapshot nor in the capture.
+	// Start tells the subtask to forward Barrier and to take its snapshot. The barrier's Age includes
+	// the time spent here, because the alignment timeouts downstream count from the trigger. Start
+	// comes before the UnblockAll and Capture effects of the same step. The subtask must process no
+	// record between these effects, because such a record would be neither in the snapshot nor among
+	// the captured records.
 	Start
 	// Capture tells the subtask to copy the records that precede Barrier on Channel, and to send
 	// Captured when it has reached the barrier. The subtask processes records meanwhile.
@@ -71,7 +75,9 @@ const (
 	// barrier.
 	Abort
 	// AbortStarted ends checkpoint Barrier.ID after its Start. The subtask drops its capture and sends
-	// no ack. It sends no cancellation either, because it has already forwarded the barrier.
+	// no ack. It sends no cancellation either, because it has normally forwarded the barrier. If
+	// package barriercore has postponed that, the coordinator's abort ends the wait of the subtasks
+	// downstream.
 	AbortStarted
 	// InputEnded reports, once, that every channel has ended. The subtask runs its end-of-input hooks,
 	// and then passes the end of the input to all outputs.
@@ -85,7 +91,7 @@ type Effect struct {
 	Barrier stream.Barrier // set for Start, Capture, CaptureComplete, Abort and AbortStarted
 
 	// The following durations are set for Start. The subtask reports them in its ack.
-	StartDelay time.Duration // from the injection until the first barrier arrived here
+	StartDelay time.Duration // from the injection at the sources until the first barrier arrived here
 	Alignment  time.Duration // from the arrival of the first barrier until the Start
 }
 

@@ -16,9 +16,9 @@ var (
 	errEarlyTerminal = errors.New("the barrier is terminal, but the subtask is RUNNING")
 )
 
-// Core tracks the checkpoints of one subtask attempt. Its first four fields correspond to the
-// states in the package comment, so a checkpoint changes its state by moving from one field to the
-// next.
+// Core tracks the checkpoints of one subtask attempt. Its first four fields hold the checkpoints in
+// the states delayed, aligning, waiting and writing, which the package comment describes. A
+// checkpoint changes its state by moving from one field to a later one.
 type Core struct {
 	delayed []delayed // in the order of their arrival
 	aligner *align.Aligner
@@ -27,12 +27,13 @@ type Core struct {
 
 	complete  stream.CheckpointID // the last checkpoint whose alignment has ended
 	forwarded stream.CheckpointID // the checkpoint of the last Start; 0 after its Abandon
-	stop      stream.CheckpointID // the stop checkpoint whose barrier the subtask has passed, or 0
+	stop      stream.CheckpointID // the checkpoint at whose stop barrier the subtask has stopped, or 0
 
 	leaderless bool // the leader was lost, and no leader has sent a command since
 
-	// From the time deferredFrom on, due timers wait until the barrier of checkpoint deferredFor has
-	// passed. deferredFor is 0 if no timers are deferred.
+	// deferredFor is the checkpoint for whose barrier the subtask postpones due timers, or 0 if there
+	// is none. The timers are postponed from the time in deferredFrom until the alignment of that
+	// barrier has ended (see DefersTimers).
 	deferredFor  stream.CheckpointID
 	deferredFrom time.Duration
 
@@ -41,7 +42,8 @@ type Core struct {
 	aligned []align.Effect // a reused buffer for the aligner's effects
 }
 
-// delayed is an event that waits for the end-of-input hooks.
+// delayed is a BarrierInjected event that came while the end-of-input hooks were running. The core
+// holds it back until the hooks have finished.
 type delayed struct {
 	Event
 	since time.Duration
@@ -55,8 +57,9 @@ type snapshot struct {
 	failed    bool // it was aborted or declined, so it will not be acked
 }
 
-// New returns the core of a subtask. stopped is true if o.Restored is the checkpoint of a stop. The
-// subtask then runs only to commit that checkpoint, and must emit nothing.
+// New returns the core of a subtask. The parameter stopped is true if the job was being stopped
+// with a savepoint, and o.Restored is the checkpoint of that stop. The subtask then runs only to
+// commit that checkpoint, and must emit nothing.
 func New(o align.Options, stopped bool) Core {
 	c := Core{aligner: align.New(o)}
 	if stopped {
@@ -65,8 +68,9 @@ func New(o align.Options, stopped bool) Core {
 	return c
 }
 
-// Stopped reports whether the subtask has passed a stop barrier. It must emit nothing then, because
-// no checkpoint would commit those results (I27).
+// Stopped reports whether the subtask has forwarded a stop barrier, which is the barrier of the
+// savepoint with which a job is stopped. The subtask must emit nothing afterwards, because no later
+// checkpoint would commit what it emits (I27).
 func (c *Core) Stopped() bool { return c.stop != 0 }
 
 // BarrierWaiting reports whether a barrier is aligned, but its checkpoint can't start yet.
@@ -75,20 +79,23 @@ func (c *Core) BarrierWaiting() bool { return c.waiting != nil }
 // Draining reports whether the shell must take nothing from its inputs, not even a barrier. That is
 // so in two cases.
 //
-// While the end-of-input hooks run, a barrier must stay in its channel, because it would start a
-// snapshot between two steps of a hook (see receive).
+// The first case is that the end-of-input hooks are running. A barrier must then stay in its
+// channel, because it would start a snapshot between two steps of a hook (see receive).
 //
-// While a barrier that closes a phase is waiting, the aligner has already unblocked the channels.
-// Records from after that barrier would be processed before its snapshot is taken. Other waiting
-// barriers need no such care: no record follows the barrier of a stop or of the job's end, unless
-// its checkpoint has failed.
+// The second case is that the waiting barrier closes a phase of a source
+// (stream.Barrier.ClosesPhase). The aligner has already unblocked the channels. If the shell read
+// them, it would process records from after the barrier before the snapshot is taken. A waiting
+// stop barrier or terminal barrier needs no such care, because no record follows it unless its
+// checkpoint has failed.
 func (c *Core) Draining(phase Phase) bool {
 	return phase == Ending || c.waiting != nil && c.waiting.Barrier.ClosesPhase
 }
 
 // DefersTimers reports whether the shell must process records although timers are due. Timers
-// normally fire before the next record, and one watermark can make hours of timers due. A barrier
-// that is queued behind that record, and may not overtake it, would wait for all of them.
+// normally fire before the next record, and one watermark can make so many timers due that firing
+// them takes hours. A barrier that is queued behind the next record, and may not overtake it, would
+// wait for all those timers. So the result is true from MaxTimerWait after a DeferTimers event
+// until the alignment of that event's checkpoint has ended.
 func (c *Core) DefersTimers(now time.Duration) bool {
 	return c.deferredFor > c.complete && now >= c.deferredFrom && c.waiting == nil && c.stop == 0
 }
@@ -146,9 +153,10 @@ func (c *Core) emit(kind EffectKind, id stream.CheckpointID) {
 func (c *Core) receive(e Event) {
 	switch {
 	case c.leaderless && (e.Kind == BarrierArrived || e.Kind == BarrierSeen):
-		// The leader may have died after it had triggered only some of the sources. The barrier would
-		// then never arrive on the other channels, and no leader would abort the checkpoint. This channel
-		// would stay blocked until the next leader's first checkpoint (I11).
+		// Without a leader, the barrier is cancelled. The leader may have died after it had triggered
+		// only some of the sources. In that case the barrier never arrives on the other channels, and no
+		// leader aborts the checkpoint. If the barrier blocked this channel, the channel would stay
+		// blocked until the next leader's first checkpoint (I11).
 		c.abort(e.Barrier.ID, e.Barrier.ID)
 	case e.Phase == Ending && e.Kind == BarrierInjected:
 		// A snapshot does not record the progress of a hook. If it were taken between two steps of the
@@ -160,9 +168,10 @@ func (c *Core) receive(e Event) {
 	}
 }
 
-// resume passes the delayed barriers to the aligner once the hooks have run. It stops after an
-// AskReady effect and continues with the response, because the next barrier would replace the
-// waiting one before that has started.
+// resume passes the delayed barriers to the aligner once the end-of-input hooks have run. If a
+// barrier leads to an AskReady effect, resume returns, and Step calls it again when ReadyKnown
+// arrives. Otherwise the next barrier would replace the waiting barrier before the checkpoint of
+// the waiting barrier has started.
 func (c *Core) resume(phase Phase) {
 	for phase != Ending && len(c.delayed) > 0 && !c.asks() {
 		d := c.delayed[0]
@@ -222,8 +231,10 @@ func (c *Core) completeBarrier(f align.Effect) {
 	c.complete, c.stop, c.waiting = b.ID, 0, nil
 	start := Effect{Kind: Start, Barrier: b, StartDelay: f.StartDelay, Alignment: f.Alignment}
 	waits := b.Kind == stream.TerminalBarrier || b.Kind == stream.StopBarrier || b.ClosesPhase
-	// The coordinator never lets a barrier of these kinds overtake. If one has done so anyway, it
-	// can't wait, because its Capture effects follow in this step and need the Start before them.
+	// The coordinator never lets a terminal barrier, a stop barrier or a barrier that closes a
+	// source's phase overtake records. If such a barrier has overtaken records anyway, its checkpoint
+	// can't wait. The aligner's Capture effects follow in this same step, and the shell must get the
+	// Start before them.
 	if !waits || c.aligner.Capturing() == b.ID {
 		c.start(start)
 		return
@@ -232,13 +243,14 @@ func (c *Core) completeBarrier(f align.Effect) {
 	c.effects = append(c.effects, Effect{Kind: Wait, Barrier: b})
 }
 
-// tryStart starts the checkpoint of the waiting barrier, unless the subtask may still emit results
-// that belong before it, from timers or asynchronous calls.
+// tryStart starts the checkpoint of the waiting barrier, unless timers or asynchronous calls may
+// still emit results that belong before the barrier.
 //
-// An ordinary barrier need not wait for such results: its snapshot has the timers and calls, and
-// the next checkpoint commits what they emit. After a stop or the job's end there is no next
-// checkpoint, so the results would never be published (I27, I28). At the end of a phase the sources
-// would continue while records of the old phase were still on their way (I58).
+// An ordinary barrier need not wait for such results. Its snapshot stores the pending timers and
+// calls, and the next checkpoint commits what they emit. After a stop or the job's end there is no
+// next checkpoint, so the results would never be published (I27, I28). If a barrier that closes a
+// phase of a source did not wait, the source would begin its next phase while records of the old
+// one were still in flight (I58).
 func (c *Core) tryStart(phase Phase) {
 	if c.waiting == nil {
 		return
@@ -246,7 +258,10 @@ func (c *Core) tryStart(phase Phase) {
 	b := c.waiting.Barrier
 	switch terminal := b.Kind == stream.TerminalBarrier; {
 	case b.Kind == stream.StopBarrier && b.ID == c.deferredFor && c.now >= c.deferredFrom && phase != Ending:
-		c.startWaiting() // the job that continues from this stop fires the remaining timers
+		// The coordinator has sent DeferTimers for this stop, and the barrier has waited for
+		// MaxTimerWait. The remaining timers are stored in the snapshot, and the job that is restored
+		// from it fires them.
+		c.startWaiting()
 	case phase == Expiring || phase == Ending:
 		// The end of the input has made all timers due, and the hooks run directly after them. The
 		// barrier keeps waiting until the shell sends Retry in phase Ended.
@@ -323,8 +338,9 @@ func (c *Core) settle(s *snapshot) {
 }
 
 // loseLeader aborts the checkpoints that the subtask has not acked. The lost leader can't get their
-// acks, and a new leader knows nothing of them. A stop that the subtask has already acked is
-// different: it may have completed, so the subtask stays stopped until a leader tells it otherwise.
+// acks, and a new leader knows nothing of these checkpoints. If the subtask has already acked the
+// checkpoint of a stop, that checkpoint may have completed. The subtask therefore stays stopped,
+// and emits nothing until a leader tells it that the stop has failed.
 func (c *Core) loseLeader() {
 	c.leaderless, c.deferredFor = true, 0
 	for _, s := range slices.Clone(c.writing) {
@@ -341,20 +357,23 @@ func (c *Core) loseLeader() {
 	}
 }
 
-// abort ends the checkpoints from first to last, in whichever state they are. From now on the
-// aligner ignores all barriers up to last, so delayed barriers with lower ids are dropped too.
+// abort ends the checkpoints whose ids are in the range [first, last], in whichever state they are.
+// The aligner afterwards ignores every barrier whose id is at most the end of that range. So abort
+// also drops the delayed barriers whose ids are below the range.
 func (c *Core) abort(first, last stream.CheckpointID) {
 	c.delayed = slices.DeleteFunc(c.delayed, func(d delayed) bool { return d.Barrier.ID <= last })
 	if first <= c.deferredFor && c.deferredFor <= last {
 		c.deferredFor = 0
 	}
-	c.fail(first, last) // the aligner would report only the last checkpoint that it has started
+	// The aligner would emit AbortStarted only for the checkpoint that it has started most recently.
+	// Older checkpoints of the range may still be writing, so they are marked as failed here.
+	c.fail(first, last)
 	c.pass(Event{Kind: BarrierCancelled, Channel: align.Local, Barrier: stream.Barrier{ID: last}})
 }
 
-// fail prevents the ack of the checkpoints from first to last that are waiting or writing. Their
-// writes continue: the written files stay in the backend's run list, so the next snapshot does not
-// have to write those changes again.
+// fail prevents the ack of each checkpoint in the state waiting or writing whose id is in the range
+// [first, last]. The writes of such a checkpoint continue. The written files remain a part of the
+// state in the state backend, so the next snapshot does not have to write those changes again.
 func (c *Core) fail(first, last stream.CheckpointID) {
 	is := func(id stream.CheckpointID) bool { return id != 0 && first <= id && id <= last }
 	if c.waiting != nil && is(c.waiting.Barrier.ID) {
@@ -379,10 +398,11 @@ func (c *Core) abandon() {
 	c.forwarded = 0
 }
 
-// cancel ends checkpoint id, whose barrier has not been forwarded. It sends a cancellation
-// downstream, because a subtask there may have got the barrier on another channel, and would wait
-// for it on ours (I11). It also drops a waiting barrier up to id: forwarding that barrier after the
-// cancellation would make the ids on a channel decrease (I9).
+// cancel ends and declines checkpoint id, whose barrier has not been forwarded. It sends a
+// cancellation downstream, because a subtask there may have got the barrier on another channel, and
+// would wait for it on the channel from this subtask (I11). cancel also drops the waiting barrier
+// if that barrier belongs to this checkpoint or an older one. Forwarding the barrier after the
+// cancellation would break the rule that the ids on a channel increase (I9).
 func (c *Core) cancel(id stream.CheckpointID, reason error) {
 	if c.waiting != nil && c.waiting.Barrier.ID <= id {
 		c.waiting = nil

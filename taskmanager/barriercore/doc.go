@@ -3,9 +3,10 @@
 // This package decides whether the snapshot may be taken at that moment, and whether it is acked
 // afterwards. Package coordinator collects the acks.
 //
-// The core has no goroutine, reads no clock, and sees neither records nor state. Its caller, the
-// shell, keeps those and carries out the effects. The shell is package task in the product, and a
-// model of a subtask in integration/sim and integration/sim/sources.
+// The core has no goroutine, reads no clock, and sees neither records nor state. Its caller is
+// called the shell. The shell has the goroutine, the clock, the records and the state, and it
+// carries out the core's effects. In the product, the shell is package task. In the simulations
+// (integration/sim and integration/sim/sources), it is a model of a subtask.
 //
 // # The life of a checkpoint
 //
@@ -17,9 +18,11 @@
 //	waiting   the alignment has ended, but results that belong before the barrier are still to come
 //	writing   the barrier has been forwarded, and the snapshot is being stored in the background
 //
-// Most checkpoints are never delayed or waiting. Several checkpoints may be writing, but only one
-// may be waiting. A checkpoint is acked when its state, and any records that its barrier has
-// overtaken, are durable (Core.settle).
+// Most checkpoints skip the states delayed and waiting. Several checkpoints may be in the state
+// writing, but only one may be in the state waiting. A checkpoint is acked when the subtask's
+// state, and any records that the barrier has overtaken, are durable (Core.settle). The
+// end-of-input hooks are the functions that operators run after their last record, and they may
+// emit results.
 //
 // An abort rolls nothing back. The snapshot is still written, and only its ack is dropped. That is
 // safe because each later ack lists all files of the state, so no checkpoint depends on the
@@ -33,13 +36,16 @@
 //   - No snapshot is taken while the end-of-input hooks run (Core.receive, Core.Draining). A
 //     snapshot does not record how far a hook has got, so a restore would repeat results that have
 //     been committed (I8).
-//   - The barrier of a stop, of the end of a phase, or of the job's end waits for due timers and
-//     asynchronous calls (Core.tryStart). No later checkpoint would commit their results in time
-//     (I27, I28, I58).
-//   - The barrier of a savepoint, an upgrade or a rescale waits for due timers only for a moment
+//   - Three kinds of barriers wait for due timers and asynchronous calls (Core.tryStart), because
+//     no later checkpoint would commit their results in time (I27, I28, I58). A stop barrier
+//     belongs to the savepoint with which a job is stopped. A terminal barrier is the last barrier
+//     of a job whose input has ended. The third kind closes a phase of a source, such as the rows
+//     of a table before its log. Such a phase has nothing to do with the type Phase.
+//   - Any barrier may be queued behind a record that waits for due timers. For a savepoint, an
+//     upgrade or a rescale, the timers may delay the barrier by at most MaxTimerWait
 //     (Core.DefersTimers), because firing them all can take hours.
 //   - After a stop barrier the subtask emits nothing, unless the stop fails (Core.Stopped). The job
-//     that continues from the stop emits those results instead (I27).
+//     that is later restored from the stop's checkpoint emits the remaining results instead (I27).
 //   - A failed write declines the checkpoint (Core.written), so no checkpoint completes with a part
 //     missing (I23).
 //

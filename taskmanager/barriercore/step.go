@@ -6,8 +6,10 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// Phase says how far the subtask has got with the end of its input. The shell owns the phase,
-// because sources, timers and hooks advance it, and passes it to the core with each event.
+// Phase says whether the subtask's input has ended, and which of the steps after that end the
+// subtask has reached. The shell owns the phase, because sources, timers and hooks advance it. The
+// shell passes the phase to the core with each event. Phase is unrelated to the phases of a source,
+// which a barrier with the flag ClosesPhase closes.
 type Phase uint8
 
 // Values of Phase, in their order.
@@ -21,31 +23,35 @@ const (
 // EventKind is the kind of an Event.
 type EventKind uint8
 
-// Values of EventKind. Each comment names the fields that are set.
+// Values of EventKind. In their comments, Barrier, Channel, First, ID, Ready and Err are fields of
+// Event.
 const (
 	NoEvent EventKind = iota
 
-	// Events of the aligner; see align.EventKind.
-	BarrierArrived   // Channel, Barrier
-	BarrierInjected  // Barrier
-	BarrierSeen      // Channel, Barrier
-	BarrierCancelled // Channel, Barrier.ID
-	EndOfInput       // Channel
-	TimeUp           // the time of align.Aligner.Due has come
-	Captured         // Channel
+	// The core passes the events of this group to the aligner. align.EventKind describes them in full.
+	BarrierArrived   // Barrier is next on Channel
+	BarrierInjected  // Barrier was triggered in a subtask without channels
+	BarrierSeen      // Barrier is queued on Channel, behind unprocessed records
+	BarrierCancelled // a cancellation of checkpoint Barrier.ID has come on Channel
+	EndOfInput       // no more records follow on Channel
+	TimeUp           // the alignment timeout has expired (see align.Aligner.Due)
+	Captured         // all records before the barrier on Channel have been copied
 
 	Aborted     // the checkpoints from First to ID will not complete
 	LeaderLost  // the worker has lost its leader
 	LeaderFound // the worker has received a command from a leader
-	Retry       // the shell has done work that a waiting or delayed barrier may have waited for
-	ReadyKnown  // the response to AskReady: Ready
+	// Retry tells the core to check again whether a waiting or delayed barrier can proceed. The shell
+	// sends it after work that may have held up the barrier, such as timers or end-of-input hooks.
+	Retry
+	ReadyKnown  // the response to AskReady; the field Ready has the answer
 	Written     // a part of the snapshot of checkpoint ID is durable, or has failed with Err
 	DeferTimers // the barrier of checkpoint ID must not wait for due timers longer than MaxTimerWait
 )
 
 // MaxTimerWait is how long due timers may delay the barrier of a checkpoint that a client waits
-// for. It is about the time that a barrier waits for the records of one channel. In most jobs the
-// timers have fired by then, so they keep their usual order with the records.
+// for. After that time the subtask processes records ahead of the timers, so that it reaches the
+// barrier. The value is about as long as a barrier waits behind the queued records of one channel.
+// In most jobs all due timers fire within this time, so timers and records keep their usual order.
 const MaxTimerWait = time.Second
 
 // Event is an input of Core.Step.
@@ -63,8 +69,8 @@ type Event struct {
 // EffectKind is the kind of an Effect.
 type EffectKind uint8
 
-// Values of EffectKind. Each comment names the fields that are set. All effects on a checkpoint
-// have Barrier.ID.
+// Values of EffectKind. Each comment names the fields of Effect that are set. In addition, every
+// effect that concerns a checkpoint has the checkpoint's id in Barrier.ID.
 const (
 	// Block tells the shell to process nothing more from Channel.
 	Block EffectKind = iota + 1
@@ -91,7 +97,8 @@ const (
 	// afterwards.
 	StoreCapture
 	// Abandon says that the checkpoint of the last Start will not complete. The shell drops any
-	// captured records, and stops moving that barrier past the records in its output buffers.
+	// captured records. If the checkpoint's barrier is still queued in the subtask's output buffers,
+	// the shell no longer lets it overtake the records there.
 	Abandon
 	// Ack tells the shell to acknowledge the snapshot, because all its parts are durable.
 	Ack
@@ -114,15 +121,16 @@ type Effect struct {
 	Barrier stream.Barrier
 	Err     error
 
-	StartDelay, Alignment time.Duration // see align.Effect
+	StartDelay, Alignment time.Duration // set for Start and reported in the ack; see align.Effect
 }
 
 // Driver connects a Core to a shell. Some effects have an immediate result, and Driver passes each
 // such result back to the core.
 type Driver struct {
 	Core
-	// Execute carries out an effect. It returns the event that follows from it, if that has happened
-	// already, and otherwise the zero Event. It must not call Handle.
+	// Execute carries out an effect. If the effect has an immediate result, such as ReadyKnown for
+	// AskReady, Execute returns that result as an event. Otherwise it returns the zero Event. Execute
+	// must not call Handle.
 	Execute func(Effect) (Event, error)
 
 	events  []Event  // a reused buffer
