@@ -9,35 +9,38 @@ import (
 )
 
 // This file decides which checkpoint goes next, and for how long it may keep others waiting (I48).
-// In the names of this file, an attempt is one try of a request, and not a deployment of a subtask.
+// In this file's identifiers, "attempt" means one try of a request, and not a deployment of a
+// subtask.
 //
 // The barrier of a savepoint is always aligned, so under back pressure a savepoint can take much
 // longer than a periodic checkpoint. Sinks commit nothing while the savepoint is in progress. A
-// savepoint may therefore delay a periodic checkpoint only for a time slice, and another request
-// only for a shorter grace period. When either limit is exceeded, the savepoint is aborted: it
-// gives way. Its request then pauses (see pauseFactor), and is tried again with the exceeded limit
-// doubled.
+// savepoint therefore has two time limits. Its time slice is how long it may delay a periodic
+// checkpoint. Its grace period, which is shorter, is how long it may delay another request. When
+// either limit is exceeded, the savepoint is aborted: it gives way. Its request then pauses (see
+// pauseFactor), and is tried again with the exceeded limit doubled.
 //
 // So periodic checkpoints get most of the time, and a slow savepoint eventually gets the whole
 // checkpoint timeout. A savepoint never gets more, because sinks derive the timeouts of their
 // transactions from the checkpoint timeout.
 //
 // A stop goes before all other requests, and never gives way. The sources pause for a stop, so the
-// job's queues empty, and an abort would only fill them again. A stop fails at the checkpoint
-// timeout. A periodic checkpoint then follows before any other request, so that sinks can commit.
+// back pressure eases while the stop is in progress. If the stop were aborted, the sources would
+// resume and fill the job's queues again. A stop that reaches the checkpoint timeout fails. A
+// periodic checkpoint then follows before any other request, so that sinks can commit.
 
 const (
-	// firstTimeSlice is how long the first try of a savepoint may delay a periodic checkpoint, not
-	// counting the time to write state, which Coordinator.timeSlice adds. For comparison, the
-	// savepoint's aligned barrier normally needs about a second for each edge of its path through the
-	// job graph.
+	// firstTimeSlice is how long the first try of a savepoint may delay a periodic checkpoint.
+	// Coordinator.timeSlice adds to this value the time that the savepoint needs to write state. For
+	// comparison, an aligned barrier normally needs about a second to cross one edge of the job graph.
 	firstTimeSlice = 10 * time.Second
 	// firstGrace is how long the first try of a savepoint may delay a request of another kind. The
 	// value is less than firstTimeSlice, because a client is waiting for that request.
 	firstGrace = 3 * time.Second
-	// pauseFactor determines how long a savepoint that has given way waits before its next try:
-	// pauseFactor times its time slice. If another request has displaced the savepoint sooner, only
-	// the time until then counts. The value leaves three quarters of the time to periodic checkpoints.
+	// pauseFactor determines how long a savepoint that has given way waits before its next try. The
+	// pause is pauseFactor times the savepoint's time slice, which is how long the savepoint may delay
+	// a periodic checkpoint. If the savepoint has given way to another request before the end of its
+	// time slice, the pause is pauseFactor times the duration of that try. The value 3 leaves three
+	// quarters of the time to periodic checkpoints.
 	pauseFactor = 3
 	// maxTimeouts limits a savepoint's time slice to this multiple of the checkpoint timeout. Each try
 	// of the savepoint ends at the timeout anyway. A time slice beyond the timeout therefore only
@@ -58,10 +61,11 @@ type retryState struct {
 
 func (t retryState) pauses() bool { return !t.retryAt.IsZero() }
 
-// isTimeSliced reports whether checkpoints of this kind may take much longer than periodic ones, so
-// that their requests pause between two tries. That is true of savepoints and full checkpoints.
-// Unlike a savepoint, a full checkpoint is not aborted in favour of other checkpoints before it
-// expires, because an abort would not end its uploads.
+// isTimeSliced reports whether checkpoints of this kind may take much longer than periodic ones.
+// That is true of savepoints and full checkpoints. A request for such a checkpoint pauses between
+// two tries, so that other checkpoints get their turn. Only a savepoint is also aborted early in
+// favour of other checkpoints. A full checkpoint may run until it expires, because an abort would
+// not end the uploads that it has started.
 func isTimeSliced(kind stream.BarrierKind) bool {
 	return kind == stream.SavepointBarrier || kind == stream.FullBarrier
 }
@@ -80,16 +84,18 @@ func (c *Coordinator) Attempts(trigger string) (n int, next time.Time) {
 // ready reports whether a checkpoint may be triggered for r.
 func (c *Coordinator) ready(r request) bool { return !c.waits(r) && !r.pauses() }
 
-// stopIsNext reports whether a stop is queued that goes next, as soon as the checkpoints in
-// progress have ended. A queued stop with drain always counts.
+// stopIsNext reports whether a queued stop will be served as soon as the checkpoints in progress
+// have ended. A stop without drain is served next only if it is ready (Coordinator.ready). For a
+// queued stop with drain, the result is always true.
 func (c *Coordinator) stopIsNext() bool {
 	return slices.ContainsFunc(c.requests, func(r request) bool { return r.drain || r.stops() && c.ready(r) })
 }
 
 // nextKind returns the kind of the next requested checkpoint, or 0 if no request should be served
-// now. Savepoints and full checkpoints go in the order in which they were requested. A request for
-// a plain checkpoint decides the kind only if no other request is ready, because a checkpoint of
-// any kind satisfies it.
+// now. A stop goes first. Savepoints and full checkpoints follow, in the order in which they were
+// requested. A request for an ordinary checkpoint (stream.CheckpointBarrier) is satisfied by a
+// checkpoint of any kind. Such a request therefore determines the result only if no request of
+// another kind is ready.
 func (c *Coordinator) nextKind() (kind stream.BarrierKind) {
 	switch {
 	case c.yield && c.periodicScheduled():
@@ -125,8 +131,9 @@ func (p *checkpoint) ownedBy(r request) bool {
 	return isTimeSliced(p.kind) && r.kind == p.kind && !r.pauses()
 }
 
-// beginAttempt counts the new checkpoint p as one try of each request that p satisfies. It also
-// sets p's time slice, grace period and deadline.
+// beginAttempt counts the new checkpoint p as one try of each request that p satisfies, and sets
+// p's deadline. If p is a savepoint or a full checkpoint, beginAttempt also sets how long p may
+// delay a periodic checkpoint (p.timeSlice) and another request (p.grace).
 func (c *Coordinator) beginAttempt(p *checkpoint) {
 	for i, r := range p.requests {
 		p.requests[i].attempts++
@@ -138,9 +145,10 @@ func (c *Coordinator) beginAttempt(p *checkpoint) {
 	p.deadline = p.triggeredAt.Add(c.config.Timeout)
 }
 
-// abortsAlone reports whether p can be aborted without harm to another checkpoint, which is true
-// only for the oldest one in progress. After an abort, subtasks ignore all older barriers too, so
-// an older checkpoint would hang until its timeout.
+// abortsAlone reports whether p can be aborted without harm to another checkpoint. That is true
+// only if p is the oldest checkpoint in progress. When a checkpoint is aborted, subtasks ignore the
+// barriers of all older checkpoints too. If p were aborted while an older checkpoint is in
+// progress, the older one would hang until its timeout.
 func (c *Coordinator) abortsAlone(p *checkpoint) bool { return len(c.open) > 0 && p == c.open[0] }
 
 // attemptEnd returns when p will be aborted, and with which cause. That is its deadline, unless p
@@ -163,8 +171,9 @@ func (c *Coordinator) attemptEnd(p *checkpoint) (at time.Time, cause Cause) {
 		limit(p.grace, Displaced)
 	}
 	// The savepoint gives way to periodic checkpoints only if the barriers of those checkpoints may
-	// overtake records. An aligned checkpoint would be no faster than the savepoint, and sinks commit
-	// after a savepoint just as they do after a checkpoint.
+	// overtake records. If their barriers were aligned, giving way would gain nothing. An aligned
+	// checkpoint is no faster than the savepoint, and sinks commit after a savepoint just as they do
+	// after a checkpoint.
 	if c.overtakes() && c.config.Interval > 0 && !c.periodicSuspended {
 		limit(c.config.Interval+p.timeSlice, GaveWay)
 	}
@@ -193,11 +202,14 @@ func (c *Coordinator) advanceAttempts(now time.Time, effects []Effect) []Effect 
 	return effects
 }
 
-// endAttempt is called when checkpoint p has failed, and decides whether a periodic checkpoint goes
-// before the next request. If p is a savepoint or a full checkpoint that has expired or given way,
-// endAttempt pauses p's requests, so that other checkpoints get their turn. It also pauses the
-// other requests of the same kind, both queued ones and those that arrive during the pause.
-// Otherwise a client that keeps asking for savepoints would starve the periodic checkpoints (I48).
+// endAttempt is called when checkpoint p has failed. It decides whether a periodic checkpoint goes
+// before the next request.
+//
+// If p is a savepoint or a full checkpoint that has expired or given way, endAttempt also makes p's
+// requests pause before their next try, so that other checkpoints get their turn. All other
+// requests of p's kind pause too, both the queued ones and those that arrive during the pause. If
+// these requests did not pause, a client that keeps asking for savepoints would starve the periodic
+// checkpoints (I48).
 func (c *Coordinator) endAttempt(now time.Time, p *checkpoint, cause Cause) {
 	if len(p.requests) > 0 || cause == GivenUp {
 		// A periodic checkpoint goes before the next request if p has expired. If p's request was

@@ -16,10 +16,10 @@ const (
 	Superseded                      // a newer checkpoint got all its acks first
 	GaveWay                         // this savepoint had delayed a periodic checkpoint for too long
 	Displaced                       // this savepoint had delayed another request for too long
-	GivenUp                         // its request was withdrawn
+	GivenUp                         // a client withdrew the request for this checkpoint
 )
 
-// String returns the name of the cause in the checkpoint history.
+// String returns the name under which the checkpoint history shows the cause.
 func (c Cause) String() string {
 	switch c {
 	case Expired:
@@ -56,7 +56,8 @@ func (c Cause) counts() bool {
 	return false
 }
 
-// retries reports whether all requests of a checkpoint that has failed for this cause are queued
-// again. They are if the failure gives no reason to expect that the next checkpoint fails too, as
-// after the loss of a subtask. After other failures, retryOrReject decides for each request.
+// retries reports whether a failure with this cause puts all requests of the failed checkpoint back
+// into the queue. The result is true for causes that give no reason to expect that the next
+// checkpoint fails too, such as the loss of a subtask. For the other causes, retryOrReject decides
+// for each request whether it is tried again.
 func (c Cause) retries() bool { return !c.counts() && c != JobOver }

@@ -83,7 +83,7 @@ func stateTable() string {
 	return b.String()
 }
 
-// final reports whether p is the job's last checkpoint, provided that it completes.
+// final reports whether p will be the job's last checkpoint if p completes.
 func (p *checkpoint) final() bool {
 	return p.kind == stream.TerminalBarrier || p.kind == stream.StopBarrier
 }
@@ -114,25 +114,35 @@ type checkpoint struct {
 	// timeSlice is how long the checkpoint may delay a periodic checkpoint, and grace is how long it
 	// may delay another request. Both are zero unless the checkpoint is a savepoint or a full
 	// checkpoint, and only a savepoint is aborted for exceeding them; see attempts.go.
-	timeSlice    time.Duration
-	grace        time.Duration
-	parts        []part // sorted by subtask
-	missing      int    // number of subtasks that have not acked
-	newBytes     uint64
-	unverified   bool   // some ack lists restored files that have not been read yet
-	unrepaired   string // why a subtask could not write a damaged run again, or ""
-	passed       string // a suspected poison record that was read before the barrier, or ""
-	closes       bool   // its barrier closes a phase of a source; see closing.go
-	defersTimers bool   // DeferTimers has been sent
-	// released has the plan indexes of the operators for which sources need no longer wait once this
-	// checkpoint has closed a phase; see NotifyCompleted.Released.
-	released   []int
-	backlogs   []int // plan indexes of the joins that have acked with Acked.Backlog
+	timeSlice time.Duration
+	grace     time.Duration
+	parts     []part // sorted by subtask
+	missing   int    // number of subtasks that have not acked
+	newBytes  uint64
+	// unverified says that at least one ack lists state files that have not been read since they were
+	// restored. Such files may be damaged.
+	unverified bool
+	unrepaired string // why a subtask could not repair a damaged sorted run, or ""
+	// passed identifies a record that is suspected of making the job fail, if a source has read that
+	// record before the barrier (Acked.Passed). Otherwise the field is "".
+	passed       string
+	closes       bool // its barrier closes a phase of a source; see closing.go
+	defersTimers bool // DeferTimers has been sent
+	// released lists operators by their plan indexes. Subtasks have been waiting for these operators
+	// (PhaseReported.HeldFor), for example because a join needs all rows of a table before it can take
+	// other records. The wait ends once this checkpoint has closed a source's phase. The list is then
+	// sent in NotifyCompleted.Released.
+	released []int
+	// backlogs has the plan indexes of the joins that still had results to emit when the barrier
+	// passed them (Acked.Backlog).
+	backlogs   []int
 	maxTimings Timings
-	deletes    []stream.CheckpointID      // subsumed checkpoints whose pointers its CommitPointer deletes
-	requests   []request                  // the client requests that it satisfies
-	metadata   *metapb.CheckpointMetadata // set when it enters Storing
-	pointer    *metapb.CheckpointPointer  // set when it enters Committing
+	// deletes lists subsumed checkpoints. Their pointers are deleted in the same transaction that
+	// writes the pointer of this checkpoint.
+	deletes  []stream.CheckpointID
+	requests []request                  // the requests that this checkpoint satisfies
+	metadata *metapb.CheckpointMetadata // set when it enters Storing
+	pointer  *metapb.CheckpointPointer  // set when it enters Committing
 }
 
 func (p *checkpoint) enter(to State) {

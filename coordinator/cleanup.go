@@ -10,13 +10,14 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// subsume deletes the oldest completed checkpoints, beginning with their pointers in the HA store,
-// so that Config.Retained checkpoints remain. Pinned checkpoints, which a savepoint or another job
-// needs, are kept and are not counted.
+// subsume deletes the oldest completed checkpoints, so that Config.Retained checkpoints remain. It
+// deletes their pointers from the HA store, and pointersDeleted later deletes their files. Pinned
+// checkpoints, which a savepoint or another job needs, are kept and are not counted.
 //
-// After a restore, new checkpoints list the restored state files before the subtasks have read
-// them. One of these files may be damaged, and with it every checkpoint since the restore. So until
-// the files are verified (c.unverified), the oldest Config.Retained-1 checkpoints are kept as well.
+// After a restore, new checkpoints list the restored state files, although the subtasks may not
+// have read those files yet. If one of the files were damaged, every checkpoint since the restore
+// would be damaged too, and the job would need an older one. So while the newest checkpoint lists
+// such unread files (c.unverified), the oldest Config.Retained-1 checkpoints are kept as well.
 // Normally these are the checkpoints before the restored one.
 func (c *Coordinator) subsume(effects []Effect) []Effect {
 	oldest := 0
@@ -28,25 +29,28 @@ func (c *Coordinator) subsume(effects []Effect) []Effect {
 	return c.deletePointers(oldest, c.config.Retained, effects)
 }
 
-// needed reports whether the checkpoint with pointer p must not be deleted, because it is pinned or
-// because workers are preloading its files (see Kept).
+// needed reports whether the checkpoint with pointer p must not be deleted. That is the case if the
+// checkpoint is pinned, or if workers are downloading its files ahead of a restore (see Kept).
 func (c *Coordinator) needed(p *metapb.CheckpointPointer) bool {
 	return len(p.Pins) > 0 || p.CheckpointId == uint64(c.kept) && c.phase < PhaseCommitting
 }
 
-// deletePointers removes the checkpoints in c.completed[from:] from the HA store. It spares those
-// that are pinned or protected by Kept. Of the others it spares the newest, as many as the
-// parameter keep says. The files of the removed checkpoints are deleted later, by pointersDeleted.
+// deletePointers removes the checkpoints in c.completed[from:] from the HA store. It spares the
+// checkpoints that are still needed, such as pinned ones (Coordinator.needed). It also spares the
+// newest of the remaining checkpoints, and the parameter keep says how many. The files of the
+// removed checkpoints are deleted later, by pointersDeleted.
 //
-// If the parameter keep is not 0 and the newest checkpoint is damaged, intact checkpoints are
-// spared too. Otherwise the checkpoints that list the damaged file would subsume the last
-// checkpoint that can be restored (I52).
+// If the parameter keep is not 0 and the newest checkpoint is damaged, all intact checkpoints are
+// spared too. If they were not spared, the checkpoints that list the damaged file would subsume the
+// last checkpoint that can be restored (I52). For the same reason, older checkpoints are spared
+// while files are suspect.
 func (c *Coordinator) deletePointers(from, keep int, effects []Effect) []Effect {
 	var ids []stream.CheckpointID
 	var last Completed
 	unpinned := 0
-	// The newest checkpoint is damaged if the verification has found a bad file, which c.Damaged
-	// reports, or if a restore has found one, which sets the field Metadata to nil.
+	// There are two ways to learn that the newest checkpoint is damaged. If the verification has found
+	// a bad file, c.Damaged is true. If a restore has found a bad file, the checkpoint's field
+	// Metadata is nil.
 	damaged := c.Damaged() || len(c.completed) > 0 && c.completed[len(c.completed)-1].Metadata == nil
 	for i := len(c.completed) - 1; i >= from; i-- {
 		p := c.completed[i].Pointer
@@ -74,16 +78,20 @@ func (c *Coordinator) deletePointers(from, keep int, effects []Effect) []Effect 
 	return append(effects, DeletePointers{IDs: ids})
 }
 
-// maxDeferInterval is the longest checkpoint interval at which the coordinator defers deleting the
-// pointer of a subsumed checkpoint. It does so only if transactions are costly
-// (Config.CostlyWrites). The deletion then becomes a part of the transaction that completes the
-// next checkpoint. That saves one of the three writes of a small checkpoint: its _metadata, its
-// pointer, and this deletion. With a longer interval, storing the subsumed checkpoint until the
-// next one completes would cost more than the saved write.
+// maxDeferInterval limits an optimization for HA stores whose transactions are costly
+// (Config.CostlyWrites). With such a store, the coordinator defers deleting the pointer of a
+// subsumed checkpoint. The deletion becomes a part of the transaction that completes the next
+// checkpoint. A small checkpoint then needs only two writes, for its _metadata and its pointer, and
+// no third one for the deletion.
+//
+// The deletion is deferred only if the checkpoint interval is at most maxDeferInterval. With a
+// longer interval, storing the subsumed checkpoint until the next one completes would cost more
+// than the saved write.
 const maxDeferInterval = time.Minute
 
-// takeDeferred returns the id of the checkpoint whose deletion is deferred, if there is one. The
-// caller must delete its pointer.
+// takeDeferred returns the id of the subsumed checkpoint in c.deferredDelete, if there is one, and
+// clears that field. The deletion of this checkpoint's pointer was deferred in order to save a
+// transaction. The caller must now delete the pointer.
 func (c *Coordinator) takeDeferred() (ids []stream.CheckpointID) {
 	if c.deferredDelete != nil {
 		ids = append(ids, stream.CheckpointID(c.deferredDelete.Pointer.CheckpointId))
@@ -92,9 +100,10 @@ func (c *Coordinator) takeDeferred() (ids []stream.CheckpointID) {
 	return ids
 }
 
-// keepDeferred retains the subsumed checkpoint in c.deferredDelete again, if there is one, and
-// cancels the deletion of its pointer. It is called when damage is found or suspected, because the
-// subsumed checkpoint may be the only intact one (I52).
+// keepDeferred moves the subsumed checkpoint in c.deferredDelete, if there is one, back to the
+// completed checkpoints. That cancels the deferred deletion of its pointer. keepDeferred is called
+// when damage is found or suspected, because the subsumed checkpoint may be the only intact one
+// (I52).
 func (c *Coordinator) keepDeferred() {
 	if d := c.deferredDelete; d != nil {
 		id := c.takeDeferred()[0]
@@ -104,9 +113,10 @@ func (c *Coordinator) keepDeferred() {
 	}
 }
 
-// deleteDeferred deletes the pointer of the subsumed checkpoint in c.deferredDelete in a
-// transaction of its own, if the next checkpoint is late or the job has left PhaseRunning. Normally
-// the transaction that completes the next checkpoint deletes that pointer.
+// deleteDeferred makes sure that the pointer of the subsumed checkpoint in c.deferredDelete is
+// deleted eventually. Normally the transaction that completes the next checkpoint deletes that
+// pointer. If no such transaction is sent within two checkpoint intervals, or if the job has left
+// PhaseRunning, deleteDeferred deletes the pointer in a separate transaction.
 func (c *Coordinator) deleteDeferred(now time.Time, effects []Effect) []Effect {
 	switch {
 	case c.deferredDelete == nil:
@@ -118,9 +128,10 @@ func (c *Coordinator) deleteDeferred(now time.Time, effects []Effect) []Effect {
 	return effects
 }
 
-// pointersDeleted deletes the files of subsumed checkpoints once their pointers are known to be
-// deleted from the HA store. After any other outcome, it retries deleting the pointers. While a
-// pointer may exist, a new leader may restore its checkpoint, so the files must stay (I12).
+// pointersDeleted handles the result of deleting the pointers of subsumed checkpoints from the HA
+// store. If the pointers were deleted, it deletes the files that only those checkpoints needed. If
+// the transaction has failed or its result is unknown, it retries the transaction and keeps the
+// files. As long as a pointer may exist, a new leader may restore that pointer's checkpoint (I12).
 func (c *Coordinator) pointersDeleted(e PointersDeleted, effects []Effect) []Effect {
 	var mine []stream.CheckpointID
 	for _, id := range e.IDs {
@@ -242,9 +253,13 @@ func (c *Coordinator) jobEnded(now time.Time, e JobEnded, effects []Effect) []Ef
 		c.members[i].status = lost
 	}
 	clear(c.attempts)
-	c.assigned = true // c.attempts is empty, so c.dead now treats the job's attempts as dead
+	// The job's attempts must now count as dead, so that their files can be deleted. c.dead reports an
+	// attempt as dead only if it is not in c.attempts and the field c.assigned is true.
+	c.assigned = true
 	c.notifyAt = time.Time{}
-	if c.sweep == sweepWaiting { // no attempt can write any more, so the sweep need not wait
+	// A search for orphaned files normally waits until replaced attempts have stopped writing. No
+	// attempt can write any more, so the wait is cancelled, and finishCleaning can start the search.
+	if c.sweep == sweepWaiting {
 		c.sweep = sweepIdle
 	}
 	c.keep = c.keep || e.Retain
@@ -267,8 +282,9 @@ func (c *Coordinator) finishCleaning(effects []Effect) []Effect {
 	case c.cleanup == deleteAll:
 		effects = c.deletePointers(0, 0, effects)
 	case slices.ContainsFunc(c.completed, func(d Completed) bool { return d.Metadata == nil }):
-		// The _metadata of a damaged checkpoint is not known, and may list objects of any other
-		// checkpoint. So no checkpoint is deleted.
+		// The coordinator does not have the _metadata of a damaged checkpoint, so it does not know which
+		// objects that checkpoint lists. Deleting any other checkpoint could delete one of those objects.
+		// So no checkpoint is deleted.
 	case c.keep: // keep only the newest checkpoint, for a later job to start from
 		effects = c.deletePointers(0, 1, effects)
 	default: // drop checkpoints that were kept only because they were pinned

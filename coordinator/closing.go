@@ -8,43 +8,52 @@ import (
 )
 
 // This file tells a waiting source when all earlier records have been processed, which is called
-// closing a phase. A source waits between two of its own phases, such as the rows of a table and
-// its log. It also waits while an operator downstream needs other input first
-// (job.SourceDependency).
+// closing a phase. A source waits between two of its own phases, for example after it has read the
+// rows of a table and before it reads the database's log. A source also waits while an operator
+// downstream needs other input first (job.SourceDependency). In both cases the source's subtasks
+// report that they wait (PhaseReported).
 //
 // An ordinary checkpoint does not prove that the records were processed, because its barriers may
 // overtake them. So when a subtask reports that it waits, the next barrier has the flag
 // stream.Barrier.ClosesPhase, and overtakes no records.
 //
-// The source continues only when all subtasks have also committed that checkpoint (I58). The
-// records of a key may reach one subtask of a sink in the old phase, and another subtask in the
-// next phase. If the second subtask committed before the first, the older value would overwrite the
-// newer one in the sink's target.
+// The source continues only when all subtasks have also committed that checkpoint (I58). The reason
+// is that the records of a key may reach one subtask of a sink in the old phase, and another
+// subtask in the next phase. If the second subtask committed before the first, the older value
+// would overwrite the newer one in the sink's target.
 //
-// A join may still have results to emit when the barrier passes it, which is called a backlog
-// (Acked.Backlog). Such a checkpoint closes no phase. Nor does the output before its barrier
-// correspond to a committed state of the source, which a sink needs if it publishes only whole
-// transactions of the source. If new changes kept arriving, the join might never empty its backlog.
-// So if a phase is to be closed, or if the join's sources feed such a sink, the coordinator pauses
-// those sources. They then report that they wait, like a source between two phases.
+// A join may still have results to emit when the barrier passes it. These results are called its
+// backlog (Acked.Backlog). A backlog has two consequences. First, the checkpoint closes no phase.
+// Second, the output before the barrier corresponds to no committed state of the source. A sink
+// that publishes only whole transactions of the source needs such a correspondence.
 //
-// The coordinator persists none of this. Subtasks repeat their reports, so after a lost message or
-// a change of leader another checkpoint closes the phase.
+// If the join's sources kept emitting changes, the join might never empty its backlog. The
+// coordinator therefore pauses those sources if the checkpoint was meant to close a phase, or if
+// the sources feed a sink that publishes only whole transactions. The paused sources then report
+// that they wait, like a source between two phases.
+//
+// The coordinator persists neither the reports nor which phases it has closed. Subtasks repeat
+// their reports, so after a lost message or a change of leader another checkpoint closes the phase.
 
-// PhaseReported says what a subtask of a source, or of an operator that keeps a table, is waiting
-// for. It replaces the previous report of that execution.
+// PhaseReported says what a subtask is waiting for. The subtask runs either a source, or an
+// operator that keeps the rows of a table in its state, such as a join. Each report replaces the
+// previous report of the same execution.
 type PhaseReported struct {
 	Execution job.Execution
-	// HeldFor lists the operators that the subtask is waiting for, by their plan indexes. A source's
-	// reader lists the operators that need other input before they can take its records. An operator
-	// that keeps a table lists the sources that are reloading the table; see job.Reload.
+	// HeldFor lists the operators that the subtask is waiting for, by their plan indexes. If the
+	// subtask is a source's reader, these are downstream operators that need other input before they
+	// can take the reader's records. If the subtask keeps the rows of a table, these are the sources
+	// that are reloading the table, that is, reading all its rows again (job.Reload).
 	HeldFor []int
-	// Loaded is set by a source's reader that has emitted its share of a table's initial rows. An
-	// operator that keeps a table sets Loaded once no rows remain from before the table was reloaded.
+	// Loaded says that the subtask has done its part in loading a table. A source's reader sets Loaded
+	// when it has emitted its share of the table's initial rows. An operator that keeps the rows of a
+	// table sets Loaded when it has no outdated rows left. Rows are outdated if the table is being
+	// read again (job.Reload), and they stem from before that reload.
 	Loaded bool
-	// Finished is set by a source's split enumerator when all its readers have finished the current
-	// phase. A reader sets Finished while it waits for a barrier at the end of a transaction in its
-	// input, or while it pauses so that a join can emit its backlog of results.
+	// Finished says that the subtask is waiting for a checkpoint that closes a phase. A source's split
+	// enumerator sets Finished when all its readers have finished the current phase. A reader sets
+	// Finished in two cases: while it waits for a barrier at the end of a transaction in its input,
+	// and while it pauses so that a join downstream can emit its remaining results.
 	Finished bool
 }
 
@@ -71,10 +80,12 @@ func (c *Coordinator) phaseReported(e PhaseReported) {
 	}
 }
 
-// closing reports whether the next checkpoint must close a source's phase. It also returns the plan
-// indexes of the operators that subtasks are waiting for (PhaseReported.HeldFor), and need no
-// longer wait for after that checkpoint. No phase is closed during a stop with drain: the drain
-// ends sources before the end of their input, so a table would count as loaded although rows are
+// closing reports whether the next checkpoint must close a source's phase. Subtasks may be waiting
+// for operators (PhaseReported.HeldFor). The result released has the plan indexes of those
+// operators for which the wait ends with that checkpoint.
+//
+// No phase is closed during a stop with drain, because the drain ends sources before the end of
+// their input. If a phase were closed then, a table would count as loaded although rows are
 // missing.
 func (c *Coordinator) closing() (closes bool, released []int) {
 	if !c.phased || c.phase != PhaseRunning || c.drains() {
@@ -95,11 +106,13 @@ func (c *Coordinator) closing() (closes bool, released []int) {
 	return closes || len(released) > 0, released
 }
 
-// satisfied reports whether the sources that an operator waits for have emitted all that the
-// operator needs: they have ended, or have loaded their table. The parameter operator is a plan
-// index from PhaseReported.HeldFor. If the graph has no SourceDependency for that index, the index
-// belongs to a source that is reloading a table, and the result says whether that source has ended
-// or has loaded the table.
+// satisfied reports whether subtasks may stop waiting for an operator. The parameter operator is a
+// plan index from PhaseReported.HeldFor. There are two cases.
+//
+// If the graph has a SourceDependency for the operator, the operator needs all input from certain
+// sources first. The result is true if those sources have ended, or have loaded their table.
+// Otherwise the operator is itself a source, which is reading its table again (job.Reload). The
+// result is then true if that source has ended or has loaded the table.
 func (c *Coordinator) satisfied(operator int) bool {
 	h := job.SourceDependency{Awaited: []int{operator}, Table: true}
 	if i := slices.IndexFunc(c.graph.SourceDependencies, func(h job.SourceDependency) bool { return h.Operator == operator }); i >= 0 {
@@ -113,8 +126,9 @@ func (c *Coordinator) satisfied(operator int) bool {
 }
 
 // sourcesToPause returns the plan indexes of the sources that must pause so that joins can catch
-// up. These are the joins that still had results to emit when p's barrier passed them
-// (Acked.Backlog). The result is sent in NotifyCompleted.Paused.
+// up. A join must catch up if it still had results to emit when p's barrier passed it
+// (Acked.Backlog). A source of such a join pauses if p was meant to close a phase, or if the source
+// feeds a sink that publishes only whole transactions. The list is sent in NotifyCompleted.Paused.
 func (c *Coordinator) sourcesToPause(p *checkpoint) (sources []int) {
 	plan := c.graph.Plan
 	for _, join := range p.backlogs {

@@ -11,9 +11,9 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// Progress returns how many subtasks have acked the checkpoint of the request with this trigger id
-// (n), and how many must ack it (of). inProgress is false if that request has no checkpoint in
-// progress.
+// Progress reports how far the checkpoint for the request with this trigger id has got. The first
+// result is the number of subtasks that have acked the checkpoint, and the second is the number
+// that must ack it. inProgress is false if the request has no checkpoint in progress.
 func (c *Coordinator) Progress(trigger string) (n, of int, inProgress bool) {
 	for _, p := range c.open {
 		if slices.ContainsFunc(p.requests, func(r request) bool { return r.trigger == trigger }) {
@@ -110,8 +110,9 @@ func (c *Coordinator) acked(now time.Time, e Acked, effects []Effect) []Effect {
 	t := c.pendingPart(e.ID, e.Execution)
 	if t == nil {
 		// The ack is late or a duplicate, and does not count. Its subtask has uploaded files all the
-		// same, and they must be registered, or they would never be deleted (I13). The exception is an
-		// attempt that is neither current nor dead, because a leader may still adopt it.
+		// same. They are added to the registry, because they would otherwise never be deleted (I13). The
+		// files are not added if the attempt is not a current one and is not known to be dead either,
+		// because a leader may still adopt such an attempt.
 		dead := c.dead(attempt)
 		if dead || c.attempts[attempt] {
 			c.registry.addUnreferenced(e.ID, e.Operators, e.StillReads, attempt)
@@ -135,7 +136,8 @@ func (c *Coordinator) acked(now time.Time, e Acked, effects []Effect) []Effect {
 	}
 	t.operators, t.acked, t.stillReads = e.Operators, true, e.StillReads
 	t.ackedAt, t.timings = now, e.Timings
-	t.newBytes = e.NewBytes + metapb.OperatorStateBytes(e.Operators...) // each checkpoint writes all operator state
+	// All operator state counts as new bytes, because each checkpoint writes it in full.
+	t.newBytes = e.NewBytes + metapb.OperatorStateBytes(e.Operators...)
 	p.newBytes += t.newBytes
 	p.unverified = p.unverified || e.Unverified
 	p.unrepaired = cmp.Or(p.unrepaired, e.Unrepaired)
@@ -318,9 +320,9 @@ func (c *Coordinator) close(p *checkpoint) {
 
 // complete marks checkpoint p as complete, after its pointer has been persisted in the HA store.
 // From now on every leader restores p or a newer checkpoint, unless those are damaged
-// (recovery.go). So the job does not produce the results before p's barrier again. Sinks may
-// therefore commit those results (I24), and older checkpoints may be deleted. complete also
-// responds to the requests that p satisfies.
+// (recovery.go). So the job will not process the records that precede p's barrier a second time.
+// Sinks may therefore commit the results of those records (I24), and older checkpoints may be
+// deleted. The method also responds to the requests that p satisfies.
 func (c *Coordinator) complete(now time.Time, p *checkpoint, effects []Effect) []Effect {
 	p.enter(Complete)
 	c.close(p)
@@ -409,15 +411,15 @@ func (c *Coordinator) abort(now time.Time, p *checkpoint, cause Cause, reason st
 		c.triggerAt = retry
 	}
 	effects = c.retryOrReject(now, p, cause, reason, effects)
-	// If c.yield is set, requests wait until a periodic checkpoint has started, so that checkpoint is
-	// triggered early.
+	// If c.yield is set, all requests wait until a periodic checkpoint has started. The periodic
+	// checkpoint is therefore triggered early, without waiting for the end of the interval.
 	if c.yield {
 		c.triggerAt = now.Add(pause)
 	}
 	effects = c.verification.repairFailed(p, cause, reason, effects)
-	// A failover restores the newest checkpoint, or the source snapshot if there is none. While that
-	// snapshot may be damaged or missing, the running subtasks may have the only good state, so the
-	// job keeps running however many checkpoints fail (I53).
+	// A failover restores the newest checkpoint, or the source snapshot if the job has no checkpoint.
+	// If the snapshot to be restored is possibly damaged or missing, the running subtasks may have the
+	// only intact state. The job then keeps running, no matter how many checkpoints fail (I53).
 	if cause.counts() && c.failures > c.config.TolerableFailures && !c.StateAtRisk() {
 		c.failures = 0
 		return c.checkFolder(now, CheckFolder{Fail: fmt.Sprintf("%d checkpoints failed one after the other, %d are tolerated; the last: %v: %s",
@@ -445,9 +447,9 @@ func (c *Coordinator) isCompleted(id stream.CheckpointID) bool {
 func (c *Coordinator) notify(executions []job.Execution, effects []Effect) []Effect {
 	newest := c.completed[len(c.completed)-1].Pointer
 	n := NotifyCompleted{ID: stream.CheckpointID(newest.CheckpointId), Terminal: newest.Terminal, Paused: c.toPause}
-	// A subsumed checkpoint counts as restorable until its pointer is deleted, because a new leader
-	// would still find it. Until then, sources must remain able to read the input that follows that
-	// checkpoint again.
+	// n.Oldest is the oldest checkpoint that the job may still be restored from, so sources must
+	// remain able to replay their input from that checkpoint on. A subsumed checkpoint counts as
+	// restorable until its pointer is deleted, because a new leader would still find the pointer.
 	n.Oldest = slices.Min(append(slices.Clone(c.subsumed), stream.CheckpointID(c.completed[0].Pointer.CheckpointId)))
 	if c.deferredDelete != nil {
 		n.Oldest = min(n.Oldest, stream.CheckpointID(c.deferredDelete.Pointer.CheckpointId))

@@ -7,9 +7,9 @@ import (
 	"github.com/weirstream/weir/internal/cluster/job"
 )
 
-// Retention decides whether the checkpoints of a cancelled job are kept. It has no effect on other
-// jobs: the checkpoints of a FINISHED job are deleted, and those of a FAILED job are kept.
-// JobEnded.Discard, JobEnded.Retain and Unpinned.Keep override these rules.
+// Retention decides whether a job's checkpoints are kept if the job is cancelled. It has no effect
+// if the job ends in another way: the checkpoints of a FINISHED job are deleted, and those of a
+// FAILED job are kept. JobEnded.Discard, JobEnded.Retain and Unpinned.Keep override these rules.
 type Retention uint8
 
 const (
@@ -55,9 +55,9 @@ type Config struct {
 	// a barrier starts to do so; 0 means immediately.
 	Alignment        Alignment
 	AlignmentTimeout time.Duration
-	// Fallback decides whether recovery may skip damaged checkpoints. TwoPhase lists the uids of
-	// the operators that commit results with checkpoints; it is used only in the error message of
-	// FallbackAsk.
+	// Fallback decides whether recovery may skip damaged checkpoints. TwoPhase lists the uids of the
+	// operators that commit their results when a checkpoint completes. That list is used only to name
+	// these operators in the error message when FallbackAsk fails the job.
 	Fallback Fallback
 	TwoPhase []string
 	// IDBatch is the number of checkpoint ids that one transaction reserves. 0 means 64, which
@@ -72,7 +72,9 @@ type Config struct {
 	// CostlyWrites means that each transaction of the HA store may be a paid request to an object
 	// store. The coordinator then combines transactions; see maxDeferInterval.
 	CostlyWrites bool
-	// LocalFolder means that the checkpoint folder is on a file system, where it can go missing.
+	// LocalFolder means that the checkpoint folder is on a file system, and not in an object store.
+	// Such a folder can go missing, so the coordinator checks that it exists before failed checkpoints
+	// may restart the job (folder.go).
 	LocalFolder bool
 }
 
@@ -136,10 +138,9 @@ type Identity struct {
 // _metadata, regardless of the job's parallelism.
 const (
 	maxInlineTotal = 8 << 20
-	// maxAllInline is the limit, instead of maxInlineTotal, for a job that stores all its state
-	// inline. On a restore, that state is sent to the workers in Deploy messages. The limit is
-	// therefore below the maximum size of a message, weirpb.MaxMessage, with room left for operator
-	// state.
+	// maxAllInline replaces maxInlineTotal for a job that stores all its state inline. On a restore,
+	// that state is sent to the workers in Deploy messages, so it must fit into a message. The limit
+	// is below the maximum size of a message, weirpb.MaxMessage, and leaves room for operator state.
 	maxAllInline = 192 << 20
 )
 

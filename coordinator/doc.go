@@ -21,12 +21,12 @@
 //     coordinator learns of it, it tells the sinks to commit, and deletes older checkpoints
 //     (Coordinator.complete).
 //
-// The pointer decides whether a checkpoint is complete, and not the last ack or the file _metadata,
+// Neither the last ack nor the file _metadata makes a checkpoint complete. Only the pointer does,
 // because a new leader finds checkpoints only through their pointers. Suppose that sinks committed
 // after step 3, and that the leader died before step 4. The next leader would restore the previous
-// checkpoint, and the job would publish the same results again (I24). A file could not take the
-// pointer's place either: a deposed leader can still write files, whereas the HA store rejects that
-// leader's transactions (I1).
+// checkpoint, and the job would publish the same results again (I24). The pointer is an entry in
+// the HA store, and not a file, because a deposed leader can still write files. The HA store, in
+// contrast, rejects that leader's transactions (I1).
 //
 // The transaction may time out and be applied all the same. The coordinator can then neither abort
 // the checkpoint, which would delete files that a pointer names, nor treat it as complete. It reads
@@ -45,25 +45,32 @@
 // # Terms
 //
 // An attempt is one deployment of a subtask, and an execution names a subtask together with its
-// attempt. A member is a subtask with its current execution. A plan index is the index of an
-// operator in the job's plan. A run is an immutable, sorted set of files with keyed state. A
-// checkpoint is subsumed when newer ones have made it unnecessary. The terminal checkpoint is the
-// job's last one, after the end of its input or for a stop. The source snapshot is the savepoint,
-// or the checkpoint of another job, that the job was started from. A pin keeps a checkpoint from
-// being deleted while it is copied to a savepoint, or while another job starts from it.
+// attempt. An attempt is dead if it has been replaced or its job has ended, so that no leader will
+// adopt it. A member is a subtask with its current execution. A plan index is the index of an
+// operator in the job's plan.
+//
+// An object is a file in the checkpoint storage. A run, or sorted run, is an immutable, sorted set
+// of files with keyed state. A full checkpoint lists only runs that the current attempts have
+// written, and no run of a restored snapshot. A checkpoint is subsumed when newer ones have made it
+// unnecessary. The terminal checkpoint is the job's last one, which is taken after the end of the
+// job's input or for a stop. The source snapshot is the savepoint, or the checkpoint of another
+// job, that the job was started from. A pin keeps a checkpoint from being deleted while the
+// checkpoint is copied to a savepoint, or while another job starts from it.
 //
 // A request asks for a checkpoint outside of the periodic schedule, and is identified by its
 // trigger id. A stop is a request that ends the job with a last checkpoint. A stop with drain first
-// ends the sources, as if their input had ended. A savepoint gives way when it is aborted, to be
-// tried again later, because it has delayed other checkpoints for too long.
+// ends the sources, as if their input had ended. If a savepoint has delayed other checkpoints for
+// too long, it is aborted and tried again later. The savepoint is then said to give way.
 //
 // The verification reads the files of the newest checkpoint to find damage, and a pass is one such
 // reading of all the files. A file is suspect if it may be damaged and must be verified before the
 // job may restart.
 //
-// A source may read its input in phases, such as the rows of a table and then its log. These have
-// nothing to do with the type Phase. A checkpoint closes a source's phase if it proves that all
-// earlier records have been processed.
+// A source may read its input in phases. For example, it may first read the rows of a database
+// table, and then the database's log of changes. A source's phases have nothing to do with the type
+// Phase. Between two phases, the source waits until the job has processed all records that the
+// source has emitted so far. A checkpoint that proves that these records have been processed is
+// said to close the phase.
 //
 // # Files
 //
@@ -106,10 +113,11 @@
 //   - I48: periodic checkpoints and requested ones, such as savepoints, never starve each other.
 //   - I52: while the newest checkpoint is known to be damaged, no intact checkpoint is deleted.
 //   - I53: while the newest checkpoint is known or suspected to be damaged, the running subtasks
-//     may have the only intact state. Failed checkpoints, stops and rescales therefore do not end
-//     these subtasks.
-//   - I58: a source that waits for earlier records, such as a database's log that waits for the
-//     table's rows, continues only when those records have been processed and committed.
+//     may have the only intact state. These subtasks are therefore not ended for a stop, for a
+//     rescale, or because checkpoints have failed.
+//   - I58: a source that waits between two phases continues only when its earlier records have been
+//     processed and committed. For example, it reads a database's log only after the table's rows
+//     have been committed.
 //
 // Read event.go and effect.go first, then step.go, trigger.go and complete.go.
 //

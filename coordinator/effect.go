@@ -16,7 +16,7 @@ type Effect interface{ coordinatorEffect() }
 // ReserveIDs persists that checkpoint ids up to UpTo may be used (I7). The result is IDsReserved.
 type ReserveIDs struct {
 	UpTo  stream.CheckpointID
-	After time.Duration // delay before the request; set for a retry
+	After time.Duration // delay before the transaction; 0 unless this is a retry
 }
 
 // Trigger injects the barrier into Roots, the subtasks that have no inputs. Delivery is not
@@ -26,10 +26,12 @@ type Trigger struct {
 	Roots   []job.Execution
 }
 
-// DeferTimers tells the subtasks to leave due timers until after the barrier of checkpoint ID, if
-// firing them would delay that barrier for long. The barrier itself can't carry this request: a
-// subtask that fires timers causes back pressure, which may keep the barrier from reaching the
-// subtask. If the message is lost, the barrier waits for the timers.
+// DeferTimers asks the subtasks to let the barrier of checkpoint ID go before timers that are due.
+// A subtask postpones such timers only if firing them would delay the barrier for long.
+//
+// The barrier itself can't carry this instruction. A subtask that fires timers causes back
+// pressure, and the back pressure may keep the barrier from reaching that subtask. If the
+// DeferTimers message is lost, the barrier waits until the timers have fired.
 type DeferTimers struct {
 	ID stream.CheckpointID
 	To []job.Execution
@@ -72,23 +74,29 @@ type ReadPointer struct {
 // they prepared for checkpoints up to ID. If Terminal is set, the subtasks then report Committed
 // and finish.
 //
-// The message may be lost or repeated (I25). A later notification covers all earlier checkpoints,
-// and that of the terminal checkpoint is repeated until all subtasks have committed.
+// The message may be lost or repeated (I25). The next notification makes up for a lost one, because
+// it covers all earlier checkpoints. The terminal checkpoint has no successor, so its notification
+// is repeated until all subtasks have committed.
 type NotifyCompleted struct {
 	ID       stream.CheckpointID
 	Terminal bool
 	To       []job.Execution
 	// Oldest is the oldest checkpoint that the job may still be restored from.
 	Oldest stream.CheckpointID
-	// ClosesPhase marks a second notification for the same checkpoint, which asks for no commit. It
-	// says that all records before the checkpoint's barrier have been processed, and that all subtasks
-	// have committed the checkpoint, so the sources that wait for this may continue (closing.go).
-	// Released has the plan indexes of the operators that now have the input that they needed first,
-	// so that other sources need no longer wait for them (job.SourceDependency).
+	// ClosesPhase marks a second notification for the same checkpoint. This notification asks for no
+	// commit. It says that all records before the checkpoint's barrier have been processed, and that
+	// all subtasks have committed the checkpoint. Sources that wait between two phases may then
+	// continue (closing.go).
+	//
+	// Released is set only together with ClosesPhase. Some operators need all input from certain
+	// sources first, and their other sources wait meanwhile (job.SourceDependency). Released has the
+	// plan indexes of the operators that now have this input, so the sources that wait for them may
+	// continue.
 	ClosesPhase bool
 	Released    []int
-	// Paused has the plan indexes of the sources that must pause so that a join can emit its backlog
-	// of results. They pause until a checkpoint has closed a phase; see closing.go.
+	// Paused has the plan indexes of the sources that must pause, because a join downstream still had
+	// results to emit when the barrier passed it. The pause lets the join catch up. The sources
+	// continue when a later checkpoint has closed a phase; see closing.go.
 	Paused []int
 }
 
@@ -131,13 +139,15 @@ type FailJob struct{ Reason string }
 type CheckFolder struct {
 	Newest      stream.CheckpointID // the checkpoint that a restart would restore, or 0
 	Incarnation job.Incarnation
-	// Fail is the reason for a failover if too many checkpoints have failed, and "" otherwise. The job
-	// fails over only if the folder exists, because it could not be restored otherwise.
+	// Fail is "" unless too many checkpoints have failed. In that case it is the reason for the
+	// failover that is to follow the check. The job fails over only if the folder exists, because the
+	// job can't be restored without the folder.
 	Fail string
-	// Restart is a Refused response that is held back until the folder has been checked, or the zero
-	// value. It answers a request with CheckpointRequested.Restart that has got no checkpoint. The job
-	// restarts on that response, so the response is sent only if the job can be restored. Otherwise
-	// the request is queued again.
+	// Restart is the zero value unless a request with CheckpointRequested.Restart, such as for a
+	// rescale, could not get a checkpoint. Restart is then the Refused response to that request, which
+	// is held back until the folder has been checked. The reason is that the job restarts after any
+	// response to such a request, even after Refused. If the job can be restored, the response is
+	// sent. If not, the request is queued again.
 	Restart Refused
 }
 
@@ -145,7 +155,7 @@ type CheckFolder struct {
 // the job's result and then sends JobEnded.
 type Finished struct {
 	Results []*metapb.Result // named results of all subtasks, merged and sorted by name
-	Problem string           // why Results could not be merged
+	Problem string           // why the results could not be read or merged, or ""
 }
 
 // CheckpointTaken is the response to a CheckpointRequested whose checkpoint has completed.
@@ -193,29 +203,37 @@ type CleanedUp struct{ Folder bool }
 // Report passes an entry to the checkpoint history, the log and the metrics.
 type Report struct{ Info Info }
 
-// VerifyFile reads a file in the checkpoint storage and compares its digests. The result is
-// FileVerified with the same Path.
+// VerifyFile reads a file in the checkpoint storage, and checks each of its parts against the
+// digest that the checkpoint has recorded. The result is FileVerified with the same Path.
 type VerifyFile struct {
 	Path string
 	File *StoredFile
-	// Urgent lifts the rate limit, because operations wait for the result.
+	// Urgent says that the file is read without the usual limit on the verification's read rate. It is
+	// set if the file is suspect or a client has asked for the verification, because a stop, a rescale
+	// or that client may be waiting for the result.
 	Urgent bool
 }
 
-// Repair tells subtasks that the sorted runs with these ids are damaged in the checkpoint storage,
-// so that their next snapshot writes the content of those runs again.
+// Repair tells subtasks that the sorted runs with the ids in Runs are damaged in the checkpoint
+// storage. In its next snapshot, each subtask writes the content of those runs again.
 //
 // A Repair without Runs asks each subtask that has all its state in memory to write all of it. The
-// coordinator sends such a Repair in two cases. The first is a stop with a savepoint. If the stop's
-// checkpoint listed a damaged older file, the copy to the savepoint would find the damage only
-// after the subtasks, which could have repaired it, have ended. The second is a job that a new
-// leader has adopted before its first checkpoint, whose source snapshot may be gone (source.go).
+// coordinator sends such a Repair in two cases.
+//
+// The first case is a stop with a savepoint. The stop's checkpoint is copied to the savepoint after
+// the subtasks have ended. If that checkpoint listed an older file that is damaged, the copy would
+// fail, and no subtask would be left to repair the file.
+//
+// The second case is a job that a new leader has adopted before the job's first checkpoint. The
+// job's source snapshot may be gone, so the checkpoint must not depend on it (source.go).
 type Repair struct {
 	Runs []string
 	To   []job.Execution
 }
 
-// Verdict passes a result of the verification to the job's events and the log.
+// Verdict reports a result of the verification or of a repair, or that the checkpoint folder is
+// missing. The JobMaster logs the verdict, and adds it to the list of events that users see for the
+// job.
 type Verdict struct {
 	Kind  VerdictKind
 	Files []*metapb.DamagedFile // set for FoundDamaged and Repaired

@@ -35,21 +35,23 @@ type TookOver struct {
 	Reserved stream.CheckpointID
 	// Completed are the retained checkpoints, ascending.
 	Completed []Completed
-	// Incarnation is the highest persisted incarnation, or 0 if there is none.
+	// Incarnation is the number of the job's latest persisted deployment, or 0 if the job has never
+	// been deployed.
 	Incarnation job.Incarnation
 	// Source tells whether the job still needs the snapshot that it was started from.
 	Source SourceState
-	// Last is the trigger id of a savepoint that was requested with CheckpointRequested.Last, or "" if
-	// there is none. No further checkpoint may be triggered after that savepoint.
+	// Last is the trigger id of a savepoint that is to be the job's last snapshot
+	// (CheckpointRequested.Last), or "" if there is none. No checkpoint is triggered while that
+	// savepoint is being taken or copied.
 	Last string
-	// SubmittedAt is when the job was submitted, which determines when its files are first verified.
-	// Integrity is the persisted state of that verification, as Coordinator.Integrity has returned it,
-	// or nil.
+	// SubmittedAt is when the job was submitted. The time of the job's first verification pass is
+	// computed from it. Integrity is the persisted state of the verification, or nil if there is none.
+	// An earlier leader has obtained that state from Coordinator.Integrity.
 	SubmittedAt time.Time
 	Integrity   *metapb.Integrity
 	// Ended is set if the job has already ended, in which case JobEnded follows. An earlier leader may
-	// then have deleted files of the newest checkpoint, and their absence must not be reported as
-	// damage.
+	// already have begun the clean-up, and may have deleted files of the newest checkpoint. The
+	// absence of those files must not be reported as damage.
 	Ended bool
 }
 
@@ -69,20 +71,22 @@ type Deployed struct {
 	Graph      *job.Graph // the job graph at the deployed parallelism
 	Executions []job.Execution
 	StateIDs   []*metapb.StateID
-	// NextStateID is the lowest state id that has never been assigned.
+	// NextStateID is the lowest state id that has never been assigned. A state id is the number that
+	// identifies one named state of an operator (metapb.StateID).
 	NextStateID uint32
 	// Restored is the checkpoint that the executions start from, or 0 if there is none.
 	Restored stream.CheckpointID
-	// Diagnosing is set while the JobMaster looks for the cause of repeated failures. Normally the
-	// first checkpoint after a restart comes early, without waiting for a whole interval; with
-	// Diagnosing it does not. An early checkpoint could complete before the job reaches the failing
-	// record, and would be mistaken for progress.
+	// Diagnosing is set while the JobMaster looks for the cause of repeated failures, such as a record
+	// that makes the job fail. Normally the first checkpoint after a restart is triggered early. If
+	// Diagnosing is set, that checkpoint waits for a whole interval instead. An early checkpoint could
+	// complete before the job reaches the harmful record, and would then be mistaken for progress.
 	Diagnosing bool
 }
 
-// Kept protects completed checkpoint ID from being subsumed, because workers are preloading its
-// files. Each Kept replaces the previous one, and ID 0 protects none. Unlike a pin, this protection
-// is not persisted, and it ends when the terminal checkpoint completes.
+// Kept protects a completed checkpoint from being subsumed, because workers are downloading its
+// files ahead of a restore. The field ID names the checkpoint. Each Kept replaces the previous one,
+// and a Kept with ID 0 protects no checkpoint. Unlike a pin, this protection is not persisted, and
+// it ends when the terminal checkpoint completes.
 type Kept struct{ ID stream.CheckpointID }
 
 // Adopted reports that attempts continue to run after they had lost contact with the leader. Either
@@ -119,9 +123,9 @@ type RestoreRequested struct {
 type Damage struct {
 	ID     stream.CheckpointID // the checkpoint, or 0 for the snapshot that the job was started from
 	Reason string              // describes the damage, with the name of the file
-	// Run and File identify the damaged file of keyed state, by the id of its sorted run and by its
-	// name. Both are "" if the file is unknown. Every checkpoint that lists the file is damaged,
-	// including those completed since the restore.
+	// Run and File identify the damaged file of keyed state. Run is the id of the sorted run that the
+	// file belongs to, and File is the file's name. Both are "" if the file is unknown. Every
+	// checkpoint that lists the file is damaged, including those completed since the restore.
 	Run, File string
 }
 
@@ -131,20 +135,23 @@ type Tick struct{}
 // CheckpointRequested requests a checkpoint outside of the periodic schedule. Kind is
 // CheckpointBarrier, FullBarrier, SavepointBarrier or StopBarrier. For a savepoint or a stop, the
 // checkpoint is pinned: it is not deleted until Unpinned arrives with the same TriggerID. The
-// response is CheckpointTaken or Refused, and may come only after a restart of the job. Repeating a
-// pending TriggerID has no effect.
+// response is CheckpointTaken or Refused. If the job restarts before the response, the request
+// stays pending. Repeating a pending TriggerID has no effect.
 type CheckpointRequested struct {
 	TriggerID string
 	Kind      stream.BarrierKind
 	// Drain makes a stop first end the sources, as if their input had ended. The response then names
 	// the terminal checkpoint that follows.
 	Drain bool
-	// Last says that this savepoint is to be the job's last snapshot, as for a cancel with a
-	// savepoint. Once the savepoint has been triggered, no further checkpoint is triggered until it
-	// fails or Unpinned arrives; see Coordinator.paused.
+	// Last says that this savepoint is to be the job's last snapshot, as when the job is cancelled
+	// with a savepoint. Once the savepoint has been triggered, no further checkpoint is triggered.
+	// Checkpoints resume if the savepoint fails, or when Unpinned reports that its copying has ended;
+	// see Coordinator.paused.
 	Last bool
-	// Restart says that the job restarts after the response, as for a rescale. The response therefore
-	// waits while the newest checkpoint can't be restored (I53).
+	// Restart says that the job restarts from its newest checkpoint after the response, as for a
+	// rescale. It does so even if the response is Refused. The coordinator therefore holds the
+	// response back as long as the newest checkpoint is known or suspected to be damaged or missing
+	// (I53).
 	Restart bool
 	// Once makes the coordinator refuse the request if its checkpoint expires, instead of trying
 	// again. It is meant for requests that have no client who could withdraw them. Without Once, such
@@ -173,8 +180,8 @@ type Withdrawn struct{ TriggerID, Reason string }
 type Unpinned struct {
 	ID        stream.CheckpointID
 	TriggerID string
-	// Keep says that no savepoint was written. The newest checkpoint is then kept when the job ends,
-	// regardless of Retention.
+	// Keep says that the pin belonged to a stop whose checkpoint was not copied to a savepoint. That
+	// checkpoint, which is the job's newest, is then kept when the job ends, regardless of Retention.
 	Keep bool
 }
 
@@ -191,6 +198,8 @@ type PinRequested struct {
 type JobEnded struct {
 	State string // FINISHED, FAILED or CANCELED
 	// Discard deletes the checkpoints regardless of Retention, because no job may start from them.
+	// That is the case for the new job of a blue/green upgrade if it has ended before the switch, and
+	// so has published nothing.
 	Discard bool
 	// Retain keeps the newest checkpoint regardless of Retention, because an upgrade starts the next
 	// job from that checkpoint.
@@ -210,21 +219,24 @@ type Acked struct {
 	// Operators are the snapshots of the subtask's chained operators. Each contains only this
 	// subtask's state.
 	Operators []*metapb.OperatorSnapshot
-	// StillReads names files that the subtask's running state backend still reads, although they
-	// belong to none of the sorted runs in this ack. Names are relative to the job's checkpoint
-	// folder, or absolute for files of another job.
+	// StillReads names files that the running subtask still reads, although they belong to none of the
+	// sorted runs in this ack. These files hold in-flight records of the restored checkpoint that the
+	// subtask has not consumed yet. Names are relative to the job's checkpoint folder, or absolute for
+	// files of another job.
 	StillReads []string
 	NewBytes   uint64
 	Timings    Timings
 	// Unverified reports that the ack lists restored state files that have not been read since the
 	// restore, and so may be damaged.
 	Unverified bool
-	// Unrepaired says why the subtask could not write a damaged run again that a Repair has named, so
-	// that the ack still lists that run. It is "" if the ack lists no such run.
+	// Unrepaired says why the subtask could not repair a damaged run. A Repair has asked the subtask
+	// to write the run's content again, but this ack still lists the damaged run. Unrepaired is "" if
+	// the ack lists no such run.
 	Unrepaired string
-	// Passed identifies a record that is suspected of making the job fail (a poison record), if the
-	// subtask is a source that has read that record before the barrier. Otherwise Passed is "". If the
-	// checkpoint completes, the job has processed that record without failing.
+	// Passed is normally "". A record may be suspected of making the job fail (a poison record). If
+	// the subtask is a source that has read such a record before the barrier, Passed identifies the
+	// record. The completion of the checkpoint then proves that the job has processed the record
+	// without failing.
 	Passed string
 	// Backlog reports that the subtask's first operator is a join that has not yet emitted all results
 	// of the records before the barrier; see closing.go.

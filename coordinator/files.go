@@ -19,8 +19,9 @@ type StoredFile struct {
 // files have several parts: packs, which concatenate small state files of several subtasks, and
 // files of in-flight records.
 type FilePart struct {
-	// Run is the id of the sorted run that the part belongs to. Run is "" if the part belongs to no
-	// sorted run, and Digest is then a SHA-256.
+	// Run is the id of the sorted run that the part belongs to, or "" if it belongs to none. If Run is
+	// "", Digest is a SHA-256. Otherwise Digest is the digest that the run has recorded for its file
+	// (metapb.RunFile).
 	Run          string
 	Offset, Size uint64
 	FileSize     uint64 // size of the whole object; 0 if it is not known

@@ -6,12 +6,15 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// A checkpoint folder on a file system disappears if it is unmounted, moved or deleted. Checkpoints
-// then fail, and too many failures would normally restart the job. That restart would end the
-// subtasks, which have the only copy of the state, and would find nothing to restore (I53). So the
-// coordinator checks the folder after each failure that counts against Config.TolerableFailures,
-// and after the checkpoint for a rescale has failed. It fails or rescales the job only if the
-// folder exists.
+// A checkpoint folder on a file system disappears if it is unmounted, moved or deleted. The running
+// subtasks then have the only copy of the state. Checkpoints fail without the folder, and too many
+// failures normally restart the job. If the job restarted now, it would lose the state of those
+// subtasks, and would find nothing to restore (I53).
+//
+// So the coordinator checks the folder after each failure that counts against
+// Config.TolerableFailures. It also checks the folder if a rescale has requested a checkpoint and
+// that checkpoint has failed, because the rescale restarts the job too. In both cases, the
+// coordinator lets the job restart only if the folder exists.
 
 // checkFolder asks whether the checkpoint folder exists, after a checkpoint has failed. An object
 // store has no folder that could disappear, so for such a store the check succeeds immediately.
@@ -34,8 +37,8 @@ func (c *Coordinator) folderChecked(now time.Time, e FolderChecked, effects []Ef
 		// was requested.
 	case c.folderMissing && e.NewestMissing:
 		// The folder was missing earlier. Even if it exists again, it lacks the newest checkpoint, so the
-		// job must still not restart. The next checkpoint that completes begins the repair (see
-		// folderIsBack).
+		// job must still not restart. When the next checkpoint completes, folderIsBack has all its files
+		// verified, so that missing files are found and written again.
 	case e.Missing:
 		c.folderMissing = true
 		effects = append(effects, Verdict{Kind: FolderMissing})

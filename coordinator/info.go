@@ -34,9 +34,11 @@ type CheckpointCompletedInfo struct {
 	Acked         time.Duration // from the trigger until the last ack
 	Subtasks      int
 	NewBytes      uint64 // bytes written for this checkpoint
-	StateBytes    uint64 // total size of its keyed state, operator state and in-flight records
+	StateBytes    uint64 // total size of keyed state, operator state and in-flight records
 	MetadataBytes uint64
-	Passed        string // a suspected poison record that the job has processed, or ""
+	// Passed identifies a record that was suspected of making the job fail, if this checkpoint proves
+	// that the job has processed the record (Acked.Passed). Otherwise the field is "".
+	Passed string
 	// Each of these is the maximum over all subtasks.
 	StartDelay, Alignment, Sync, Async, LongestStall time.Duration
 	Parts                                            []PartInfo
@@ -48,7 +50,7 @@ type PartInfo struct {
 	AckedAt    time.Time // zero if the subtask has not acked
 	NewBytes   uint64
 	StateBytes uint64
-	InFlight   uint64 // bytes of records that the barrier has overtaken here
+	InFlight   uint64 // bytes of the records that the barrier overtook at this subtask
 	Timings    Timings
 }
 

@@ -70,16 +70,17 @@ func (c *Coordinator) newestUsable() *Completed {
 	return nil
 }
 
-// adopted makes attempts that have kept running the current attempts of their subtasks. It also
-// repeats two messages that these attempts may have missed while they had no leader: Abort and
-// NotifyCompleted.
+// adopted handles attempts that have kept running while they had no leader. It makes them the
+// current attempts of their subtasks. It also repeats two messages that they may have missed: Abort
+// and NotifyCompleted.
 //
-// The Abort covers all checkpoint ids that may have been triggered and can no longer complete.
-// Without the Abort, a subtask that has acked a stop barrier would stay stopped until the next
-// barrier, which may never come in a job without periodic checkpoints. NotifyCompleted names the
-// newest completed checkpoint, because the old leader may have died after writing that checkpoint's
-// pointer and before notifying the subtasks. Sinks would then not commit before the next
-// checkpoint.
+// The Abort covers all checkpoint ids that may have been triggered and can no longer complete. A
+// subtask stops processing when it acks the checkpoint of a stop. Without the Abort, it would stay
+// stopped until the next barrier, which may never come in a job without periodic checkpoints.
+//
+// NotifyCompleted names the newest completed checkpoint. The old leader may have written that
+// checkpoint's pointer, and died before it notified the subtasks. If the notification were not
+// repeated, sinks would not commit until the next checkpoint completes.
 func (c *Coordinator) adopted(now time.Time, e Adopted, effects []Effect) []Effect {
 	if c.phase >= PhaseFinished {
 		return effects
@@ -132,9 +133,9 @@ func (c *Coordinator) assign(
 		c.members = append(c.members, m)
 	}
 	if !slices.EqualFunc(old, c.members, func(a, b member) bool { return a.execution.Subtask == b.execution.Subtask }) {
-		// The job was rescaled, so the sinks' uncommitted transactions have moved to other subtasks. What
-		// the previous subtask with the same index has committed says nothing about the transactions that
-		// a subtask has now.
+		// The job was rescaled, so the sinks' uncommitted transactions have moved to other subtasks. A
+		// subtask may now hold transactions that its predecessor with the same index never had. The
+		// coordinator therefore forgets which checkpoints the subtasks have committed.
 		for i := range c.members {
 			c.members[i].committed, c.members[i].restored = 0, 0
 		}
@@ -197,9 +198,10 @@ func (c *Coordinator) subtaskRunning(e job.Execution, effects []Effect) []Effect
 	return effects
 }
 
-// CommittedBy returns, for the uid of each operator that commits, the newest checkpoint that all
-// its subtasks are known to have committed. The result is empty until the job has been deployed or
-// adopted.
+// CommittedBy returns an entry for each operator that commits results with checkpoints, such as a
+// transactional sink. The key is the operator's uid. The value is the id of the newest checkpoint
+// that all subtasks of the operator are known to have committed. The result is empty until the job
+// has been deployed or adopted.
 func (c *Coordinator) CommittedBy() map[string]uint64 {
 	all := map[string]uint64{}
 	for _, m := range c.members {
@@ -218,14 +220,16 @@ func (c *Coordinator) attemptsLost(now time.Time, e AttemptsLost, effects []Effe
 	return c.loseAll(now, e.Executions, e.Reason, effects)
 }
 
-// loseAll marks the subtasks of the given executions as lost, and aborts the checkpoints that they
-// take part in, so that the other subtasks stop waiting for those barriers (I11). A checkpoint
-// whose pointer is being committed is not aborted, because it may be complete already.
+// loseAll marks the subtasks of the given executions as lost. It aborts each checkpoint in which a
+// lost subtask takes part, so that the other subtasks stop waiting for that checkpoint's barrier
+// (I11). A checkpoint whose pointer is being committed is not aborted, because it may be complete
+// already.
 func (c *Coordinator) loseAll(now time.Time, executions []job.Execution, reason string, effects []Effect) []Effect {
 	someLost := false
 	for _, e := range executions {
 		i, ok := find(c.members, e.Subtask)
-		// e is either the current attempt or, during a deployment, the one that replaces it.
+		// The subtask is lost if e is its current attempt, or a newer attempt that is being deployed in
+		// place of the current one. The loss of an older attempt is ignored.
 		if ok && c.members[i].status != lost && !e.Attempt.Less(c.members[i].execution.Attempt) {
 			c.members[i].status = lost
 			someLost = true

@@ -71,10 +71,10 @@ func (c *Coordinator) Newest() Completed {
 	return Completed{}
 }
 
-// markCurrentSchemas marks, for each state of the operator op, the schema in which the operator
-// currently writes that state. It sets the marks in the snapshot sub. Programs that were built with
-// earlier releases of Weir don't report the current schemas in their acks, so these are taken from
-// the plan.
+// markCurrentSchemas records in the snapshot sub which schema the operator op currently writes for
+// each of its states. It is needed for programs that were built with earlier releases of Weir.
+// Their acks list the schemas of a state, but do not say which one is current. markCurrentSchemas
+// takes that information from the job's plan.
 func (c *Coordinator) markCurrentSchemas(op *metapb.Operator, sub *metapb.SubtaskSnapshot) {
 	if len(sub.Schemas) < 2 {
 		return

@@ -10,18 +10,23 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// Orphans are objects that no checkpoint lists. They arise when an attempt is killed, when a leader
-// dies before an acked checkpoint completes, or when a _metadata is written but never committed to
-// the HA store. The coordinator finds them by listing the checkpoint folder, which is called a
-// sweep. It sweeps after each deployment, once the replaced attempts have had time to stop, and
-// again when the job has ended.
+// Orphans are objects in the checkpoint storage that no checkpoint lists. They arise when an
+// attempt is killed, when a leader dies before an acked checkpoint completes, or when a _metadata
+// is written but its pointer is never committed. A sweep is a search for orphans, in which the
+// coordinator lists the checkpoint folder. The coordinator sweeps after each deployment, once the
+// replaced attempts have had time to stop. It sweeps again when the job has ended.
 //
-// An object is an orphan if two conditions hold: it is not in the registry, and its name shows that
-// it belongs to a dead attempt, or to a checkpoint that is neither complete nor in progress.
-// Deleting such an object is safe, because no later ack can list it. Live attempts list only
-// objects that they restored, which are in the registry, and objects that they wrote themselves.
+// An object is an orphan if two conditions hold. First, it is not in the registry (registry.go).
+// Second, its name shows that it belongs either to an attempt that can never ack again
+// (Coordinator.dead), or to a checkpoint that is neither complete nor in progress.
+//
+// Deleting such an object is safe, because no later ack can list it. A live attempt lists only the
+// objects that it has restored and those that it has written itself. The former are in the
+// registry, and the latter have the live attempt in their names.
 
-// sweepState is the state of the search for orphans.
+// sweepState is the state of the search for orphans. The search returns from sweepListing to
+// sweepWaiting if the listing of the checkpoint folder has failed, or if the job was deployed again
+// after the search had been scheduled.
 //
 //	idle ──all subtasks run──▶ waiting ──time──▶ listing ──▶ idle
 //	  └───── the job has ended ────────────────▶ listing ──▶ idle
@@ -68,8 +73,9 @@ func (c *Coordinator) objectsListed(now time.Time, e ObjectsListed, effects []Ef
 		c.sweep, c.sweepAt = sweepWaiting, c.quietAt
 	}
 	if slices.ContainsFunc(c.completed, func(d Completed) bool { return d.Metadata == nil }) {
-		// Delete nothing. The _metadata of a damaged checkpoint is not known, so it may list any object,
-		// and that checkpoint may yet be repaired.
+		// Delete nothing while a completed checkpoint is damaged. The coordinator does not have that
+		// checkpoint's _metadata, so any object may belong to the checkpoint. Those objects must stay,
+		// because the checkpoint may yet be repaired.
 		return effects
 	}
 	var orphans []string
@@ -88,13 +94,14 @@ func (c *Coordinator) objectsListed(now time.Time, e ObjectsListed, effects []Ef
 	return append(effects, Report{OrphansInfo{len(orphans)}}, DeleteObjects{orphans})
 }
 
-// writtenBy extracts the attempt from the name of an object in shared/.
+// writtenBy matches the name of an object in shared/, the subfolder for state files that several
+// checkpoints can list. Its submatch is the attempt that wrote the object, such as "e1.n2".
 var writtenBy = regexp.MustCompile(`(?:^|[-/.])(e[0-9]+\.n[0-9]+)(?:[-/.]|$)`)
 
 // orphan reports whether the object with this name may be deleted. An object whose name does not
 // follow the job's naming scheme is never an orphan, because it may belong to somebody else (I26).
-// Neither is an object of a checkpoint id that this leader has not used yet, because a later leader
-// may have written it.
+// An object in the folder chk-N is not an orphan either if this leader has not yet reached
+// checkpoint id N. A later leader may have written that object.
 func (c *Coordinator) orphan(name string) bool {
 	if c.registry.objects[name] != nil {
 		return false

@@ -7,6 +7,12 @@ import (
 
 // Phase is the state of the coordinator, which follows the life cycle of its job.
 //
+// The diagram shows the usual transitions; phaseMoves lists all of them. "Lost" means that an
+// attempt was lost. The coordinator enters PhaseCommitting when the pointer of the terminal
+// checkpoint, or of a stop's checkpoint, is committed. A new leader enters that phase directly if
+// the newest checkpoint is the terminal one. If an attempt is lost in PhaseCommitting, its subtask
+// is deployed again from the terminal checkpoint, and is told again to commit.
+//
 //	                    TookOver            all subtasks run
 //	          ┌─────┐ ──────────▶ ┌──────────┐ ─────────▶ ┌─────────┐
 //	          │ new │             │ starting │ ◀───────── │ running │

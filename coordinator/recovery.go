@@ -15,16 +15,20 @@ func (c *Coordinator) restoreRequested(e RestoreRequested, effects []Effect) []E
 	return effects
 }
 
-// markDamaged marks the checkpoints with reported damage as unusable. It must not run while another
-// checkpoint is being committed to the HA store, because that one may list a damaged file too.
+// markDamaged marks as unusable each completed checkpoint that is affected by the damage in
+// c.damage. It must not run while the pointer of a new checkpoint is being committed. The new
+// checkpoint may list a damaged file too, but it is not in c.completed yet, so it would not be
+// marked.
 func (c *Coordinator) markDamaged(effects []Effect) []Effect {
 	for _, bad := range c.damage {
 		for i := range c.completed {
 			d := &c.completed[i]
 			if id := stream.CheckpointID(d.Pointer.CheckpointId); d.Metadata != nil &&
 				(id == bad.ID || bad.listedBy(d.Metadata)) {
-				// Sinks that are still running may yet commit the terminal checkpoint. The job then finishes,
-				// and needs the named results (like Flink's accumulators) in this _metadata.
+				// Keep a copy of the terminal checkpoint's _metadata before the field Metadata is cleared.
+				// Sinks that are still running may yet commit that checkpoint, so the job may still finish. It
+				// then reports its named results (like Flink's accumulators), which are stored in this
+				// _metadata.
 				if d.Pointer.Terminal {
 					c.terminal = d.Metadata
 				}
@@ -76,8 +80,9 @@ func (c *Coordinator) resolveRestore(effects []Effect) []Effect {
 			break
 		}
 		response.Skipped = append(response.Skipped, d)
-		// The job never falls back past its terminal checkpoint. Its sinks may have committed the last
-		// results, and the job would publish them again.
+		// The job never falls back from a damaged terminal checkpoint to an older one. Sinks may already
+		// have committed the results of the terminal checkpoint. If the job restored an older checkpoint,
+		// it would publish those results again.
 		if d.Pointer.Terminal {
 			response.Problem = fmt.Sprintf("the terminal checkpoint %d cannot be read, "+
 				"and what it committed must not be done again\n%s", d.Pointer.CheckpointId, d.Problem)

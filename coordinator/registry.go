@@ -12,12 +12,14 @@ import (
 // registry counts the references from checkpoints to the objects in the checkpoint store, and
 // decides when an object is deleted (I12, I13).
 //
-// A checkpoint lists an object either as a file of a sorted run or in StillReads. An object is
-// deleted when no retained, pending or pinned checkpoint lists it, and one of the following holds:
-//   - The attempt that wrote the object has acked a later checkpoint without listing the object,
+// A checkpoint lists an object as a file of a sorted run, as a file of in-flight records, or as a
+// file that a subtask still reads (Acked.StillReads). An object is deleted when no retained,
+// pending or pinned checkpoint lists it, and one of the following holds:
+//   - The attempt that wrote the object has since acked a checkpoint without listing the object,
 //     and that checkpoint has completed. A subtask never lists a sorted run again after dropping
-//     it, so the deletion is safe without fencing the attempt.
-//   - That attempt is dead, because a fenced transaction has replaced it.
+//     it, so the deletion is safe even though the attempt is still running.
+//   - The attempt that wrote the object is dead: a fenced transaction in the HA store has replaced
+//     it with another attempt, so its acks no longer count.
 //
 // The objects of the snapshot that the job was started from are not in the registry and are never
 // deleted here. Package jobmanager/retention decides when they are deleted. That package also pins
@@ -37,7 +39,7 @@ type objectState uint8
 
 const (
 	listed   objectState = iota // the attempt that wrote the object may list it in a later ack
-	released                    // the attempt that wrote it has completed a checkpoint without it
+	released                    // the writer has left the object out of a completed checkpoint
 	deleting                    // DeleteObjects is in progress
 )
 
@@ -61,26 +63,31 @@ func foreign(name string) bool {
 	return strings.HasPrefix(name, "/") || strings.Contains(name, "://")
 }
 
-// addReferences adds references from the open checkpoint id to the objects that an ack or a
-// _metadata lists. If one of them is already being deleted, the ack is invalid, and addReferences
-// returns that object's name.
+// addReferences adds a reference from checkpoint id to each object that an ack or a _metadata
+// lists. The method open must have been called for that checkpoint. If a listed object is already
+// being deleted, the ack is invalid, and addReferences returns that object's name. Otherwise it
+// returns "".
 func (r *registry) addReferences(
 	id stream.CheckpointID, operators []*metapb.OperatorSnapshot, stillReads []string, attempt string,
 ) (gone string) {
 	return r.register(r.snapshots[id], id, operators, stillReads, attempt)
 }
 
-// addUnreferenced registers the objects of a late ack without adding references, so that they can
-// be deleted eventually.
+// addUnreferenced registers the objects of an ack that no longer counts, for example because its
+// checkpoint was aborted. Registering the objects ensures that they are deleted eventually. No
+// checkpoint gets a reference to them.
 func (r *registry) addUnreferenced(
 	id stream.CheckpointID, operators []*metapb.OperatorSnapshot, stillReads []string, attempt string,
 ) {
 	r.register(nil, id, operators, stillReads, attempt)
 }
 
-// register adds to the registry the objects that the parameters operators and stillReads name. The
-// parameter snapshot is the set of objects that checkpoint id lists. Unless that set is nil,
-// register also adds the objects to it and counts the references.
+// register adds objects to the registry: the files of the given operator snapshots, and the files
+// in stillReads. It skips files outside of the job's checkpoint folder.
+//
+// The parameter snapshot is the set of objects that checkpoint id lists, or nil. If it is not nil,
+// register adds each object to the set, and counts one reference for each object that is new in the
+// set. The result is the name of an object that is already being deleted, or "".
 func (r *registry) register(
 	snapshot map[string]bool, id stream.CheckpointID, operators []*metapb.OperatorSnapshot, stillReads []string,
 	attempt string,
@@ -130,12 +137,17 @@ func (r *registry) register(
 	return gone
 }
 
-// complete is called when checkpoint id has completed. It moves objects to the state released, in
-// which they are deleted as soon as no checkpoint refers to them. An object is released if an ack
-// for an earlier checkpoint has listed it, checkpoint id does not list it, and the attempt that
-// wrote it took part in checkpoint id. The first condition matters for concurrent checkpoints: an
-// object that was first acked for checkpoint 8 is missing from checkpoint 7 only because it is
-// newer.
+// complete is called when checkpoint id has completed. It moves the objects that their writers have
+// dropped to the state released. In that state an object is deleted as soon as no checkpoint refers
+// to it.
+//
+// An object is released if three conditions hold. The object was first listed for an earlier
+// checkpoint. The attempt that wrote the object took part in checkpoint id. And checkpoint id does
+// not list the object.
+//
+// The first condition matters for concurrent checkpoints. Suppose that an object is first acked for
+// checkpoint 8, and that checkpoint 7 then completes. Checkpoint 7 lacks the object because the
+// object is newer, and not because it was dropped.
 func (r *registry) complete(id stream.CheckpointID, attempts map[string]bool) {
 	snapshot := r.snapshots[id]
 	for name, o := range r.objects { // the order does not matter

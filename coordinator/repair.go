@@ -15,23 +15,28 @@ import (
 // repaired when the newest checkpoint no longer lists it. A damaged _metadata or file of in-flight
 // records is repaired by any checkpoint, because each checkpoint writes these files itself.
 //
-// Until the repair, the running subtasks have the only intact copy of the state (I53). Checkpoints
-// continue, so that sinks commit, but they subsume no intact checkpoint (I52). The coordinator does
-// not end those subtasks: failed checkpoints do not fail the job, a stop is refused or withdrawn,
-// and a rescale waits. (If only a _metadata is damaged, only the rescale is held back; see
-// stateDamaged.) The job is also protected in this way if it can't repair the damage, because
-// somebody may still restore the file from a backup. A cancel and a stop with drain remain
-// possible, and a subtask that fails still causes a restart.
+// Checkpoints continue during the repair, so that sinks can commit. But a checkpoint that lists a
+// damaged file never subsumes an intact checkpoint (I52).
+//
+// Until the repair, the running subtasks have the only intact copy of the state, so the coordinator
+// avoids ending them (I53). Failed checkpoints do not fail the job, a stop is refused or withdrawn,
+// and a rescale waits. This protection continues even if the repair fails, because somebody may
+// still restore the file from a backup. A cancel and a stop with drain remain possible, and a
+// subtask that fails still causes a restart.
+//
+// If nothing but a _metadata is damaged, a rescale still waits, but stops and failovers are
+// allowed. The coordinator has the content of that file in memory (Coordinator.stateDamaged).
 
 const (
-	// repairTries is the number of checkpoints that may fail, or that may complete and still list a
-	// damaged file, before the coordinator reports that the repair has not worked. One try is not
-	// enough, because its barrier may reach a subtask before the Repair message does.
+	// repairTries is the number of unsuccessful checkpoints after which the coordinator reports that a
+	// repair has not worked. A checkpoint is unsuccessful if it fails, or if it completes and still
+	// lists a damaged file. The two cases are counted separately. One try is not enough, because the
+	// checkpoint's barrier may reach a subtask before the Repair message does.
 	repairTries = 2
-	// maxRelapses is the number of relapses in one verification pass from which on each repair first
-	// waits for the duration repairPause. A relapse is damage in a file that was written during the
-	// pass. A repair may write all state, so a storage that keeps corrupting files would otherwise
-	// keep the job busy with repairs.
+	// maxRelapses limits the repairs on a storage that keeps corrupting files. A relapse is the
+	// discovery of damage in a file that was written during the current verification pass. Once a pass
+	// has had maxRelapses relapses, each repair is delayed by repairPause. A repair may write the
+	// job's whole state, so without the delay such a storage would keep the job busy with repairs.
 	maxRelapses = 3
 	repairPause = 10 * time.Minute
 )
@@ -45,17 +50,20 @@ func (c *Coordinator) StateAtRisk() bool {
 	return c.stateDamaged() || c.Suspected() || c.sourceAtRisk()
 }
 
-// stateDamaged is like Damaged, but ignores a damaged _metadata. The coordinator has the content of
-// that file in memory, and a restart under this leader normally sends it to the workers. Only a
-// worker with much inline state reads the file itself (restore/delivery.go).
+// stateDamaged is like Damaged, but ignores a damaged _metadata, because a restart under this
+// leader normally does not read that file. The coordinator has the file's content in memory, and
+// the workers get their parts of it in the Deploy messages. A worker reads the file itself only if
+// its share of the state that is stored inside the _metadata is large (restore/delivery.go).
 func (c *Coordinator) stateDamaged() bool {
 	return slices.ContainsFunc(c.verification.state.Damaged, func(d *metapb.DamagedFile) bool { return d.Operator != "" })
 }
 
-// Repairing reports whether the job's state is at risk (StateAtRisk) and the running subtasks are
-// still expected to save it. A restart would make that impossible, so callers postpone restarts
-// while the result is true. The result is false while any subtask is not running: a job that keeps
-// failing takes no checkpoint, so the caller would wait for ever.
+// Repairing reports whether the job's state is at risk (StateAtRisk), and the running subtasks are
+// still expected to write that state to an intact checkpoint. A restart would end those subtasks,
+// so callers postpone restarts while the result is true.
+//
+// The result is false while any subtask is not running. A job whose subtasks keep failing takes no
+// checkpoint. If the result were true for such a job, the caller would wait for ever.
 func (c *Coordinator) Repairing() bool {
 	return c.StateAtRisk() && c.verification.state.Unrepaired == "" && c.allRunning()
 }
@@ -97,9 +105,10 @@ func (v *verification) alert(reason string, effects []Effect) []Effect {
 	return append(effects, Verdict{Kind: NotRepaired})
 }
 
-// repairFailed counts the failure of checkpoint p as a failed repair, if p should have repaired the
-// damage. After repairTries such failures it reports that the damage is not repaired, but the
-// coordinator keeps trying.
+// repairFailed is called when checkpoint p has failed. If p was expected to repair the known
+// damage, and the cause lies in p itself (Cause.counts), the failure counts as a failed repair.
+// After repairTries such failures, repairFailed reports that the damage is not repaired. The
+// coordinator keeps trying all the same.
 func (v *verification) repairFailed(p *checkpoint, cause Cause, reason string, effects []Effect) []Effect {
 	if v.repairFrom == 0 || p.id < v.repairFrom || !cause.counts() {
 		return effects
@@ -110,12 +119,15 @@ func (v *verification) repairFailed(p *checkpoint, cause Cause, reason string, e
 	return v.alert(fmt.Sprintf("its checkpoints fail (%v: %s)", cause, reason), effects)
 }
 
-// repairDue reports whether a checkpoint must be triggered to repair the known damage, because no
-// checkpoint that can repair it has been triggered yet.
+// repairDue reports whether a checkpoint must be triggered to repair the known damage. That is so
+// if a repair is expected, and the first checkpoint that can perform it (verification.repairFrom)
+// has not been triggered yet.
 func (c *Coordinator) repairDue() bool { return c.next <= c.verification.repairFrom }
 
-// requestRepair emits Repair for the runs in damaged files. It precedes every trigger, because a
-// message may be lost, and a subtask that has restarted knows nothing of the damage.
+// requestRepair emits Repair for the runs in damaged files, unless repairs are paused
+// (verification.pausedUntil). While there is damage, it is called before every Trigger. One Repair
+// would not be enough: the message may be lost, and a subtask that has restarted knows nothing of
+// the damage.
 func (c *Coordinator) requestRepair(to []job.Execution, effects []Effect) []Effect {
 	var runs []string
 	for _, d := range c.verification.state.Damaged {
@@ -167,8 +179,9 @@ func (v *verification) repaired(now time.Time, by uint64, is func(*metapb.Damage
 	s.RepairedFiles += uint64(len(files))
 	s.Repaired = slices.Concat(files, s.Repaired)
 	s.Repaired = s.Repaired[:min(len(s.Repaired), maxListed)]
-	// The pass must still read the files that have replaced the damaged ones, so it gets further
-	// rounds.
+	// The pass must still read the files that have replaced the damaged ones. It reads new files in a
+	// further round (fillQueue), and the number of rounds is limited. Lowering the count of rounds
+	// ensures that the limit has not been reached.
 	v.rounds = min(v.rounds, 1)
 	return append(effects, Verdict{Repaired, files})
 }
@@ -200,8 +213,9 @@ func (c *Coordinator) checkRepair(now time.Time, p *checkpoint, effects []Effect
 const NotAsked = "its program was built with a release of Weir that does not repair files"
 
 // forgetVerification discards the results of the verification. It is called when the job falls back
-// to an older checkpoint, which lists other files. The next pass is then due at firstAt, the time
-// of the job's first pass. That time is usually in the past, so the pass begins immediately.
+// to an older checkpoint, which lists other files. The next pass is then scheduled as if it were
+// the job's first, for the time verification.firstAt. That time has usually passed, so the pass
+// begins immediately.
 func (c *Coordinator) forgetVerification() {
 	v := &c.verification
 	*v = verification{

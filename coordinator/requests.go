@@ -17,9 +17,10 @@ import (
 //	  │ gave way,      │
 //	  └── expired ─────┘
 //
-// One checkpoint satisfies several requests if their kinds allow it. A stop, or a request with
-// CheckpointRequested.Once, is refused when its checkpoint expires. See attempts.go for the order
-// in which requests are served.
+// One checkpoint can satisfy several requests; nextRequests decides which ones. A request whose
+// checkpoint expires is normally queued again, as the diagram shows. But a stop, or a request with
+// CheckpointRequested.Once, is refused instead. See attempts.go for the order in which requests are
+// served.
 type request struct {
 	trigger string
 	kind    stream.BarrierKind
@@ -28,7 +29,9 @@ type request struct {
 	once    bool // refuse the request if its checkpoint expires
 	verify  bool // verify the checkpoint's files before the response
 	copied  bool // the stop's checkpoint will be copied to a savepoint
-	leaves  bool // the stop need not wait for due timers; the next job fires them
+	// leaves says that the barrier of this stop need not wait for the operators' due timers to fire.
+	// The job that is later started from the stop's snapshot fires them instead.
+	leaves bool
 	retryState
 }
 
@@ -39,7 +42,7 @@ func (r request) pins() bool {
 }
 
 // stops reports whether r is a request to stop the job without draining its sources. Only such a
-// stop can be abandoned, because drained sources can't resume.
+// stop can be withdrawn. A stop with drain can't, because drained sources can't resume.
 func (r request) stops() bool { return r.kind == stream.StopBarrier && !r.drain }
 
 const lastTaken = "the job has taken its last checkpoint"
@@ -47,10 +50,10 @@ const lastTaken = "the job has taken its last checkpoint"
 func (c *Coordinator) checkpointRequested(now time.Time, e CheckpointRequested, effects []Effect) []Effect {
 	switch {
 	case c.phase == PhaseCommitting && e.Restart:
-		// The job has taken its terminal checkpoint, so the request must be refused. But a request with
-		// Restart makes the job restart from its newest checkpoint even if the response is Refused. The
-		// request is therefore refused only if the newest checkpoint can be restored (I53). Otherwise it
-		// stays queued until the job has ended.
+		// This request is for a restart, such as a rescale. The job has taken its terminal checkpoint, so
+		// the request will get no checkpoint. But the job restarts from its newest checkpoint on any
+		// response, even on Refused. The coordinator therefore sends Refused only if the newest
+		// checkpoint can be restored (I53). Otherwise the request stays queued until the job has ended.
 		if !c.Unrestorable() {
 			return c.checkFolder(now, CheckFolder{Restart: Refused{e.TriggerID, lastTaken}}, effects)
 		}
@@ -82,13 +85,18 @@ func (c *Coordinator) checkpointRequested(now time.Time, e CheckpointRequested, 
 	return c.deferTimers(effects)
 }
 
-// paused reports whether new checkpoints are suspended. They are suspended while a
-// cancel-with-savepoint is taking or copying its savepoint. If a later checkpoint completed, sinks
-// would commit its results, and a job started from the savepoint would commit those results again.
+// paused reports whether a request keeps new checkpoints from being triggered. There are two such
+// requests.
 //
-// A stop with drain also suspends all checkpoints but the terminal one. Drained sources emit the
-// end-of-time watermark. If a restart restored a checkpoint that has this watermark, the records
-// that the sources then read would be dropped as late.
+// The first is a savepoint that must be the job's last snapshot, as for a cancel with a savepoint
+// (CheckpointRequested.Last). No checkpoint starts while that savepoint is being taken or copied.
+// If a later checkpoint completed, sinks would commit its results, and a job started from the
+// savepoint would commit those results again.
+//
+// The second is a stop with drain, which allows only the terminal checkpoint. Drained sources emit
+// the maximum watermark, although their input may have more records. If a restart restored a
+// checkpoint with that watermark, the sources would read those records, and the job would drop them
+// as late.
 func (c *Coordinator) paused() bool {
 	if c.drains() {
 		return true
@@ -154,21 +162,29 @@ func (c *Coordinator) nextRequests() (stream.BarrierKind, []request) {
 	return kind, taken
 }
 
-// waits reports whether r must stay queued, whichever kind of checkpoint comes next. There are
-// three cases. A stop with drain waits for the terminal checkpoint. A rescale waits while the job
-// may not be restorable, and a stop waits while files are suspect, because both would end subtasks
-// that may have the only intact state (I53). A savepoint or a stop waits if a new leader has
-// adopted the job before its first checkpoint, because it would list files of the source snapshot,
-// which may be gone (source.go).
+// waits reports whether r must stay queued, whichever kind of checkpoint comes next.
+//
+// A stop with drain waits for the terminal checkpoint.
+//
+// A request for a restart, such as a rescale, waits while the job may not be restorable. A stop
+// waits while files are suspect. Both requests would end subtasks that may have the only intact
+// state (I53).
+//
+// A savepoint or a stop waits if a new leader has adopted the job and the job has no checkpoint
+// yet. The checkpoint for such a request is incremental, so it would list files of the source
+// snapshot. That snapshot may no longer exist (source.go).
 func (c *Coordinator) waits(r request) bool {
 	return r.drain || r.restart && c.Unrestorable() || r.stops() && c.Suspected() || r.pins() && c.adoptedWithoutCheckpoint()
 }
 
-// periodicKind returns the kind of the next periodic checkpoint. A job that was started from a
-// snapshot without claiming it (Flink's NO_CLAIM) must become independent of that snapshot, because
-// its owner may delete it. Such a job takes full checkpoints until one lists no state file of the
-// snapshot. An adopted job without a checkpoint does the same, because its source snapshot may be
-// gone.
+// periodicKind returns the kind of the next periodic checkpoint, which is either incremental
+// (stream.CheckpointBarrier) or full.
+//
+// Checkpoints are full while the job must become independent of its source snapshot, which it must
+// in two cases. If the job was started without claiming the snapshot (Flink's NO_CLAIM), the
+// snapshot's owner may delete the snapshot. The job then takes full checkpoints until the newest
+// checkpoint lists no state file of the snapshot. If a new leader has adopted the job before its
+// first checkpoint, the snapshot may already be gone, so that first checkpoint is full.
 func (c *Coordinator) periodicKind() stream.BarrierKind {
 	if c.source != SourceNoClaim && !c.adoptedWithoutCheckpoint() {
 		return stream.CheckpointBarrier
@@ -198,9 +214,12 @@ func (c *Coordinator) retryOrReject(now time.Time, p *checkpoint, cause Cause, r
 }
 
 // withdrawn ends a request that its client has withdrawn, and responds with Refused. It does
-// nothing for a stop with drain, or if the request's checkpoint can no longer be aborted. If a
-// savepoint or a stop is in progress for the request, withdrawn also aborts that checkpoint,
-// provided that it is the oldest in progress and that no other request of its kind needs it.
+// nothing for a stop with drain, for a stop that is being served by the terminal checkpoint, or if
+// the request's checkpoint can no longer be aborted.
+//
+// If the request is for a savepoint or a stop, and a checkpoint of that kind is in progress for it,
+// withdrawn also aborts the checkpoint. The checkpoint continues, however, if another request of
+// the same kind needs it, or if an older checkpoint is in progress (see abortsAlone).
 func (c *Coordinator) withdrawn(now time.Time, e Withdrawn, effects []Effect) []Effect {
 	r, p := c.findRequest(e.TriggerID)
 	is := func(o request) bool { return o == r }
@@ -244,9 +263,10 @@ func (c *Coordinator) rejectAll(reason string, effects []Effect) []Effect {
 	return c.verification.refuseAsked(reason, effects)
 }
 
-// drainSources tells the sources to end if a drain is requested. It tells their split enumerators
-// too, because the terminal barrier requires all subtasks to have ended. It first waits for
-// checkpoints in progress, whose barriers may not have reached the sources yet.
+// drainSources tells the sources to end if a stop with drain has been requested. Their split
+// enumerators are told to end too, because the terminal checkpoint starts only when all subtasks
+// have ended. Nothing is sent while a checkpoint is in progress, because that checkpoint's barrier
+// may not have reached the sources yet, and must reach them before they end.
 func (c *Coordinator) drainSources(effects []Effect) []Effect {
 	if c.drainSent || len(c.open) > 0 || !c.drains() {
 		return effects
@@ -270,9 +290,10 @@ func (c *Coordinator) drainSources(effects []Effect) []Effect {
 	return append(effects, DrainSources{to})
 }
 
-// satisfyRequests emits CheckpointTaken for each request of the completed checkpoint p. A request
-// with CheckpointRequested.Restart is queued again if p can't be restored, because the response
-// would make the job restart from p (I53).
+// satisfyRequests responds with CheckpointTaken to the requests of the completed checkpoint p.
+// There are two exceptions. A request with CheckpointRequested.Restart is queued again if p may not
+// be restorable, because the response would make the job restart from p (I53). A request with
+// CheckpointRequested.Verify gets its response only after p's files have been verified.
 func (c *Coordinator) satisfyRequests(now time.Time, p *checkpoint, effects []Effect) []Effect {
 	for _, r := range p.requests {
 		if r.restart && c.Unrestorable() {

@@ -13,10 +13,13 @@ import (
 //	no-claim  the job must not depend on the snapshot; checkpoints are full until one does not
 //	shared    checkpoints may refer to the snapshot
 //
+// In the state no-claim, the job takes full checkpoints until a checkpoint lists no state file of
+// the snapshot.
+//
 // The state becomes SourceNone, and SourceReleased is emitted, when the job needs no file of the
-// snapshot any more. That requires that no subtask still reads such a file, and that no retained
-// checkpoint lists one, either as keyed state or as a file that an operator manages itself
-// (metapb.OwnedFile).
+// snapshot any more. A file is needed while a subtask still reads it, or while a retained
+// checkpoint lists it. A checkpoint may list the file as keyed state, or as a file that an operator
+// manages itself (metapb.OwnedFile).
 type SourceState uint8
 
 // The states of the source snapshot.
@@ -32,9 +35,12 @@ const (
 //
 // The coordinator therefore takes a checkpoint without delay, even if the job has no periodic ones.
 // That checkpoint is full, because an incremental one would list the files of the source snapshot.
-// The subtasks are asked to write their state from memory, because building the checkpoint by
-// merging existing runs would read those files. Savepoints and stops wait until that checkpoint has
-// completed, since their own checkpoints are incremental.
+// A subtask can build a full checkpoint by merging its existing runs, but it would then read the
+// files of the source snapshot. The coordinator therefore asks the subtasks to write their state
+// from memory (a Repair without runs).
+//
+// Savepoints and stops wait until the full checkpoint has completed. Their checkpoints are
+// incremental, so they too would list the files of the source snapshot.
 
 // adoptedWithoutCheckpoint reports whether the job has no checkpoint, and has subtasks that an
 // earlier leader has started from the source snapshot.
@@ -52,10 +58,9 @@ func (c *Coordinator) firstCheckpointScheduled() bool {
 	return c.adoptedWithoutCheckpoint() && len(c.open) == 0 && c.canTrigger()
 }
 
-// releaseSource emits SourceReleased once no retained checkpoint refers to the snapshot that the
-// job was started from. It also waits until the pointers of subsumed checkpoints are deleted,
-// because a new leader could still fall back to a subsumed checkpoint, which may list files of the
-// snapshot.
+// releaseSource emits SourceReleased when no retained checkpoint refers to the source snapshot any
+// more. It does nothing while the pointer of a subsumed checkpoint has yet to be deleted. That
+// checkpoint may list files of the source snapshot, and a new leader could still fall back to it.
 func (c *Coordinator) releaseSource(effects []Effect) []Effect {
 	if c.source == SourceNone || len(c.completed) == 0 || len(c.subsumed) > 0 {
 		return effects
@@ -75,9 +80,10 @@ func refersToForeign(m *metapb.CheckpointMetadata) bool {
 	return slices.ContainsFunc(m.StillReads, foreign) || listsForeign(m) || ownsForeign(m)
 }
 
-// ownsForeign reports whether an operator in m still needs files that it manages itself
-// (metapb.OwnedFile) and that lie in the folder of another job, such as a sink's uncommitted
-// results. Even a full checkpoint does not remove this dependency.
+// ownsForeign reports whether an operator in m still needs a file of its own that lies in the
+// folder of another job. Such a file is not keyed state; the operator manages it itself
+// (metapb.OwnedFile). An example is a file with a sink's uncommitted results. Even a full
+// checkpoint does not remove the dependency on such a file.
 func ownsForeign(m *metapb.CheckpointMetadata) bool {
 	return anySubtask(m, func(s *metapb.SubtaskSnapshot) bool {
 		return slices.ContainsFunc(s.Owned, func(f *metapb.OwnedFile) bool { return f.BasePath != "" })

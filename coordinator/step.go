@@ -16,13 +16,15 @@ type Coordinator struct {
 	config   Config
 	identity Identity
 
-	phase       Phase
-	graph       *job.Graph
-	members     []member                       // sorted by subtask
-	attempts    map[string]bool                // the members' attempts, formatted by Attempt.String
-	deferred    map[job.Execution]earlyReports // reports from executions that are not adopted yet
-	assigned    bool                           // this leader knows the current attempt of every subtask
-	inherited   bool                           // an earlier leader has deployed at least one current attempt
+	phase    Phase
+	graph    *job.Graph
+	members  []member        // sorted by subtask
+	attempts map[string]bool // the members' attempts, formatted by Attempt.String
+	// deferred holds the InputEnded and Committed events of executions that have not been adopted yet.
+	// They are applied when Adopted arrives; see deferReport.
+	deferred    map[job.Execution]earlyReports
+	assigned    bool // this leader knows the current attempt of every subtask
+	inherited   bool // an earlier leader has deployed at least one current attempt
 	incarnation job.Incarnation
 	stateIDs    []*metapb.StateID
 	nextStateID uint32
@@ -31,17 +33,23 @@ type Coordinator struct {
 	reserved    stream.CheckpointID // highest id that may be used
 	reservation reservation
 
-	// open holds the checkpoints in progress, in id order. All but the first are pending.
+	// open holds the checkpoints in progress, in id order. Only the first can have left the state
+	// Pending, because checkpoints are stored one at a time.
 	open      []*checkpoint
 	completed []Completed // in id order; recovery uses the newest
 	// subsumed lists the checkpoints that are being removed from the HA store.
 	subsumed       []stream.CheckpointID
-	deferredDelete *Completed          // a subsumed checkpoint whose pointer the next CommitPointer deletes, or nil
-	deferredUntil  time.Time           // when deferredDelete gets a transaction of its own, or zero
-	kept           stream.CheckpointID // not subsumed, because workers preload its files; see Kept
-	// terminal holds the _metadata of the terminal checkpoint if that checkpoint has been marked as
-	// damaged, which removes its _metadata from the field completed. The job's named results
-	// (Finished.Results) are still taken from this copy.
+	deferredDelete *Completed // a subsumed checkpoint whose pointer the next CommitPointer deletes, or nil
+	// deferredUntil is the time until which the coordinator waits for that CommitPointer. It then
+	// deletes the pointer of deferredDelete in a separate transaction. The time is zero if no deletion
+	// is waiting.
+	deferredUntil time.Time
+	// kept is the checkpoint that must not be subsumed, because workers are preloading its files. It
+	// is 0 if there is none. The event Kept sets it.
+	kept stream.CheckpointID
+	// terminal is a copy of the terminal checkpoint's _metadata. It is set only when that checkpoint
+	// is marked as damaged, because the marking clears the checkpoint's Completed.Metadata. If the job
+	// still finishes, it takes its named results (like Flink's accumulators) from this copy.
 	terminal *metapb.CheckpointMetadata
 	registry *registry
 	writing  map[stream.CheckpointID]bool // checkpoints whose _metadata is being written
@@ -66,20 +74,31 @@ type Coordinator struct {
 
 	// The following fields schedule requests against periodic checkpoints; see attempts.go.
 	yield bool // a periodic checkpoint goes before the next request
-	// usual is the duration of the last completed checkpoint that had the kind
-	// stream.CheckpointBarrier and was not taken to close a source's phase.
-	usual       time.Duration
-	pausedUntil map[stream.BarrierKind]time.Time // by kind: the earliest start of a new request
+	// usual estimates how long an ordinary checkpoint takes, and so how much time a savepoint needs to
+	// write its state. It is the duration of the last completed checkpoint of the kind
+	// stream.CheckpointBarrier. Checkpoints that were taken to close a source's phase are not counted.
+	usual time.Duration
+	// pausedUntil holds, for savepoints and for full checkpoints, the time before which no new request
+	// of that kind is served. The time is set when a checkpoint of that kind has expired or given way,
+	// so that other checkpoints get their turn.
+	pausedUntil map[stream.BarrierKind]time.Time
 
-	// The following fields track the sources that wait until all earlier records have been processed,
-	// which is called closing a phase; see closing.go.
-	phased  bool        // some member may be waiting for the end of a source's phase
-	closed  *checkpoint // the checkpoint that has closed a phase, until all subtasks have committed it
-	toPause []int       // the sources that NotifyCompleted tells to pause, by plan index
-	closeAt time.Time   // earliest time of the next checkpoint that only closes a phase
+	// The following fields track the sources that wait until all earlier records have been processed.
+	// Such a source continues after a checkpoint has closed its phase; see closing.go.
+	phased bool // some member may be waiting for the end of a source's phase
+	// closed is the checkpoint that has closed a source's phase, or nil. When all subtasks have
+	// committed that checkpoint, the waiting sources are told to continue, and the field is cleared.
+	closed *checkpoint
+	// toPause lists, by plan index, the sources that must pause so that a join can emit its remaining
+	// results. The list is sent in NotifyCompleted.Paused.
+	toPause []int
+	closeAt time.Time // earliest time of the next checkpoint that only closes a phase
 
 	triggerAt time.Time // earliest time of the next periodic or terminal checkpoint
-	restarted bool      // subtasks are starting from one of the job's checkpoints; see firstTrigger
+	// restarted says that subtasks are starting from one of the job's own checkpoints, so that the
+	// next periodic checkpoint comes early (firstTrigger). It is not set for a deployment with
+	// Deployed.Diagnosing.
+	restarted bool
 	abortedAt time.Time // when a checkpoint last failed
 	notifyAt  time.Time // when to repeat the terminal notification; zero = never
 	deleteAt  time.Time // when to retry failed deletions; zero = never
@@ -134,9 +153,10 @@ type member struct {
 	status    memberStatus
 	role      role
 	committed stream.CheckpointID // highest checkpoint id that it has reported in Committed
-	// restores is the checkpoint that the execution was deployed with. The field restored is set to
-	// the same id when the execution reports that it is running. By then the execution has committed
-	// that checkpoint.
+	// restores is the id of the checkpoint from which the execution restores its state. The field
+	// restored is set to the same id when the execution reports that it is running. The sinks of an
+	// execution commit the restored checkpoint before that report, so the id in the field restored
+	// counts as committed.
 	restores, restored stream.CheckpointID
 	phase              PhaseReported // the execution's last report about the phases of its source
 }
@@ -232,10 +252,10 @@ func (c *Coordinator) Step(now time.Time, event Event, effects []Effect) []Effec
 	case Acked:
 		effects = c.acked(now, e, effects)
 	case Declined:
-		// The suspect files are recorded before the checkpoint is aborted. If a rescale has requested
-		// this checkpoint, the suspects keep its request queued. In the other order the request would be
-		// refused, and the rescale would then restart the job from the previous checkpoint, whose files
-		// may be damaged.
+		// The suspect files must be recorded before the checkpoint is aborted. Suppose that a rescale has
+		// requested this checkpoint. If files are suspect, the abort queues the request again. If they
+		// were not suspect yet, the abort would refuse the request. The rescale would then restart the
+		// job from the previous checkpoint, whose files may be damaged.
 		effects = c.suspectNamed(now, e.Suspects, effects)
 		if p := c.pendingPart(e.ID, e.Execution); p != nil {
 			effects = c.abort(now, c.find(e.ID), SubtaskRefused, c.name(e.Execution)+": "+e.Reason, effects)
@@ -278,9 +298,11 @@ func (c *Coordinator) Step(now time.Time, event Event, effects []Effect) []Effec
 }
 
 // ignoredBeforeTakeover reports whether event is dropped if it arrives before TookOver. Subtasks
-// that an earlier leader has deployed may send such events at any time. Dropping them is harmless:
-// acks and declines belong to checkpoints that this leader does not know, Adopted replaces
-// SubtaskRunning, subtasks repeat PhaseReported, and a failed read is only a hint.
+// that an earlier leader has deployed may send such events at any time.
+//
+// Dropping these events is harmless. Acked and Declined refer to checkpoints that this leader does
+// not know. SubtaskRunning is not needed, because Adopted later marks the subtask as running.
+// Subtasks send PhaseReported again. ReadFailed is only a hint that a file may be damaged.
 func ignoredBeforeTakeover(event Event) bool {
 	switch event.(type) {
 	case Acked, Declined, SubtaskRunning, Tick, ReadFailed, PhaseReported:
@@ -296,10 +318,12 @@ type earlyReports struct {
 	committed stream.CheckpointID
 }
 
-// deferReport saves an InputEnded or Committed from an execution that is not current, and reports
-// whether it did. After a leader change or a reconnect, these events can arrive before Adopted. A
-// subtask sends them only once, so a job whose report was dropped would never finish. They are
-// applied when Adopted arrives.
+// deferReport saves an InputEnded or Committed event whose execution is not, or not yet, the
+// current one of its subtask. It reports whether it has saved the event.
+//
+// After a leader change or a reconnect, such an event can arrive before the Adopted event for its
+// execution. The saved event is applied when Adopted arrives. A subtask sends these events only
+// once, so if one were dropped, the job would never finish.
 func (c *Coordinator) deferReport(event Event) bool {
 	switch e := event.(type) {
 	case InputEnded:
@@ -449,12 +473,14 @@ func (c *Coordinator) allEnded(of func(role) bool) bool {
 }
 
 // dead reports whether the given attempt can never ack again, so that its files may be deleted. An
-// attempt is dead if this leader knows the current attempt of every subtask, and the given attempt
-// is not among them. An attempt that a later leader has deployed is never considered dead.
-// Deletions of files are not fenced, so a deposed leader could otherwise delete the files of its
-// successor's subtasks. Until a new leader has adopted or deployed every subtask, it must assume
-// that any attempt is alive. It would otherwise delete files that a running subtask lists in its
-// next ack (I12).
+// attempt is dead if it is not the current attempt of any subtask. There are two exceptions.
+//
+// No attempt is dead until this leader has adopted or deployed every subtask. Before that, an
+// unknown attempt may still be running. If its files were deleted, its next ack would list missing
+// files (I12).
+//
+// An attempt that a later leader has deployed is never dead. Deletions of files are not fenced, so
+// without this rule a deposed leader could delete the files of its successor's subtasks.
 func (c *Coordinator) dead(attempt string) bool {
 	if c.attempts[attempt] || !c.assigned {
 		return false

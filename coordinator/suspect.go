@@ -9,18 +9,22 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// Many readers can run into a damaged file: the copying of a checkpoint to a savepoint, a merge of
-// runs, a worker that preloads state, another job, or a query of a snapshot. Such an error does not
-// prove that the newest checkpoint is damaged. The reader may have read a bad local copy, or a file
-// that the newest checkpoint no longer lists. So the error only makes the named files suspect.
+// The verification is not the only reader of a checkpoint's files. They are also read when a
+// checkpoint is copied to a savepoint, when runs are merged, when a worker preloads state, when
+// another job uses them, and when a snapshot is queried. If such a read fails, the reader reports
+// the files that it could not read. The report does not prove that the newest checkpoint is
+// damaged. The reader may have read a bad local copy, or a file that the newest checkpoint no
+// longer lists. So the report only makes the files suspect.
 //
 // The verification reads suspect files before all others, and only its result decides whether they
-// are damaged. Until then the job is protected as if the files were damaged: pending stops are
-// withdrawn, and rescales wait (I53). The difference is that a newly requested stop waits for the
-// result instead of being refused.
+// are damaged. Until then the job is protected as if the files were damaged: stops that were
+// already requested are withdrawn, and rescales wait (I53). A stop that is requested later waits
+// for the result, whereas it would be refused if the damage were certain.
 
-// suspectNamed marks the files that s names as suspect, if the newest checkpoint lists them. s may
-// be nil.
+// suspectNamed handles a reader's report s, which names the files and runs that the reader could
+// not read. Those of the files that the newest checkpoint lists become suspect, unless they are
+// already known to be damaged. If any file becomes suspect, the stops without drain are withdrawn.
+// The parameter s may be nil.
 func (c *Coordinator) suspectNamed(now time.Time, s *metapb.Suspects, effects []Effect) []Effect {
 	d := c.newestUsable()
 	if d == nil || !c.verifies() || s == nil {
@@ -30,8 +34,8 @@ func (c *Coordinator) suspectNamed(now time.Time, s *metapb.Suspects, effects []
 	named := storedFiles(d)
 	maps.DeleteFunc(named, func(at string, f *StoredFile) bool {
 		name := path.Base(at)
-		// Every job has a _metadata with this relative path, so the name of a suspect _metadata begins
-		// with the job's id.
+		// The report names most files without their folder. It names a _metadata as {job
+		// id}/chk-{id}/_metadata, because other jobs have a _metadata with the same relative path.
 		if at == d.metadataObject() {
 			name = path.Join(string(c.identity.JobID), at)
 		}

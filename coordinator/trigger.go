@@ -37,29 +37,32 @@ func (c *Coordinator) idsReserved(e IDsReserved, effects []Effect) []Effect {
 }
 
 // SuspendTriggers sets which checkpoints are suspended: the periodic ones, all of them, or none if
-// both arguments are false. If all are suspended, requests stay queued. The JobMaster suspends all
-// checkpoints while it tests whether a record is to blame for the job's failures (I54). It suspends
-// the periodic ones while its advice to the user names the newest checkpoint, which must then not
-// be subsumed. The result says whether the setting has changed. A change takes effect with the next
-// Step.
+// both arguments are false. If all are suspended, requests stay queued. The result says whether the
+// setting has changed. A change takes effect with the next Step.
+//
+// The JobMaster suspends checkpoints while it diagnoses a job that keeps failing. It suspends all
+// checkpoints while the job tentatively skips a record, to find out whether that record causes the
+// failures (I54). It suspends the periodic ones after it has advised the user to delete a key from
+// the newest checkpoint. That checkpoint must then remain the newest one.
 func (c *Coordinator) SuspendTriggers(periodic, all bool) (changed bool) {
 	changed = periodic != c.periodicSuspended || all != c.allSuspended
 	c.periodicSuspended, c.allSuspended = periodic, all
 	return changed
 }
 
-// restartDelay is the time from a restart to the first periodic checkpoint. In this time the
-// sources replay the records that they had read before the failure, so that the checkpoint commits
-// their results.
+// restartDelay is the least time from a restart to the first periodic checkpoint. The delay lets
+// the sources replay the records that they had read before the failure. The checkpoint can then
+// commit the results of those records.
 const restartDelay = 500 * time.Millisecond
 
 // firstTrigger returns the time of the first periodic checkpoint after all subtasks have begun to
 // run.
-//   - After a restart the checkpoint comes early, because no result has been committed since before
-//     the failure.
-//   - A job without a checkpoint of its own waits for a whole interval. If an upgrade has started
-//     the job, the upgrade can be rolled back only until the first checkpoint. An early checkpoint
-//     would leave too little time for a fault in the new program to show.
+//   - After a restart the checkpoint comes before a whole interval has passed (restartDelay). Sinks
+//     have committed nothing since the last checkpoint before the failure, so their results are
+//     overdue.
+//   - A newly started job takes its first checkpoint after a whole interval. If an upgrade has
+//     started the job, the upgrade can be rolled back only until that checkpoint. An earlier
+//     checkpoint would leave too little time for a fault in the new program to show.
 //   - A job that was adopted without a checkpoint takes one immediately, because its state may
 //     exist nowhere else (source.go).
 func (c *Coordinator) firstTrigger(now time.Time) time.Time {
@@ -77,10 +80,14 @@ func (c *Coordinator) firstTrigger(now time.Time) time.Time {
 	return regular
 }
 
-// canTrigger reports whether another checkpoint may start now. No checkpoint starts after the
-// terminal one or after a stop, because sinks would commit results that the job's last snapshot
-// does not cover (I27). Nor does a checkpoint start while a stop is waiting for the checkpoints in
-// progress. Otherwise checkpoints that keep overlapping would starve the stop (I48).
+// canTrigger reports whether another checkpoint may start now.
+//
+// No checkpoint starts while the terminal checkpoint or the checkpoint of a stop is in progress. If
+// a later checkpoint completed, sinks would commit results that the job's last snapshot does not
+// cover (I27).
+//
+// A queued stop waits until no checkpoint is in progress, and no new checkpoint starts during that
+// wait. If new ones did start, overlapping checkpoints could keep the stop waiting for ever (I48).
 func (c *Coordinator) canTrigger() bool {
 	return len(c.open) < c.config.Concurrent && !slices.ContainsFunc(c.open, (*checkpoint).final) && !c.paused() &&
 		!c.allSuspended && (len(c.open) == 0 || !c.stopIsNext())
@@ -156,15 +163,19 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 	return c.deferTimers(effects)
 }
 
-// deferTimers emits DeferTimers for each pending checkpoint that a client or an upgrade is waiting
-// for. A client waits if it has made a request, and an upgrade waits for the job's first
-// checkpoint. Timers are not deferred for a checkpoint that must publish their results: the
+// deferTimers emits DeferTimers for each pending checkpoint that somebody is waiting for. That
+// effect lets the checkpoint's barrier pass before the operators' due timers have fired, so that
+// the checkpoint completes sooner. A client waits if the checkpoint serves its request, or if its
+// request is still queued. If the job was started from a snapshot, as in an upgrade, the job's
+// first checkpoint counts as awaited too.
+//
+// Some checkpoints must include the results of the due timers, and so never defer them: the
 // terminal checkpoint, a checkpoint that closes a source's phase, and a stop without
 // CheckpointRequested.LeaveTimers.
 //
-// Periodic checkpoints that nobody waits for never defer timers. Each deferral lets the job read
-// more records while due timers have not fired, so the state of a job whose timers can't keep up
-// would grow without limit.
+// A periodic checkpoint that nobody waits for does not defer timers either. Each deferral lets the
+// job read more records while due timers have not fired. If every checkpoint deferred timers, the
+// state of a job whose timers can't keep up would grow without limit.
 func (c *Coordinator) deferTimers(effects []Effect) []Effect {
 	publishes := func(r request) bool { return r.kind == stream.StopBarrier && !r.leaves }
 	urgent := func(r request) bool { return !publishes(r) }
@@ -180,12 +191,18 @@ func (c *Coordinator) deferTimers(effects []Effect) []Effect {
 	return effects
 }
 
-// barrier returns the barrier of checkpoint p. The barrier is always aligned in four cases. The
-// barrier of a stop or of the job's end must follow all records, because no later checkpoint would
-// commit their results (I27, I28). A savepoint must have no records in flight, because a changed
-// program may be unable to process them. A checkpoint that closes a source's phase must prove that
-// all earlier records were processed. And with concurrent checkpoints, a subtask would have to
-// store the overtaken records for several checkpoints, which it can do for only one at a time.
+// barrier returns the barrier of checkpoint p. Even if the job allows unaligned checkpoints, the
+// barrier is aligned in four cases.
+//
+// The first is a stop or the terminal checkpoint. Its barrier must follow all records, because no
+// later checkpoint would commit their results (I27, I28). The second is a savepoint. It must
+// contain no in-flight records, because a changed program may be unable to process them. The third
+// is a checkpoint that closes a source's phase. It must prove that all earlier records were
+// processed.
+//
+// The fourth is any checkpoint of a job that allows concurrent checkpoints. If their barriers were
+// unaligned, a subtask would have to store overtaken records for several checkpoints at the same
+// time, which it can't do.
 func (c *Coordinator) barrier(p *checkpoint) stream.Barrier {
 	b := stream.Barrier{ID: p.id, Kind: p.kind, ClosesPhase: p.closes}
 	if c.overtakes() && !p.closes && (p.kind == stream.CheckpointBarrier || p.kind == stream.FullBarrier) {

@@ -12,14 +12,16 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// verification finds damaged files before a restore needs them, while the running subtasks can
-// still write them again. It reads the files of the newest checkpoint one at a time; reading all of
-// them once is called a pass. A pass begins every Config.VerifyInterval, and when files are suspect
+// verification is the state of the search for damaged files. The aim is to find a damaged file
+// before a restore needs it, while the running subtasks can still write its content again. The
+// coordinator reads the files of the newest checkpoint one at a time; reading all of them once is
+// called a pass. A pass begins every Config.VerifyInterval, and when files are suspect
 // (suspect.go). repair.go handles the damage that a pass finds.
 //
-// A pass may outlast many checkpoints, and does not prevent their deletion. It therefore skips each
-// file that the newest checkpoint no longer lists. It also ignores the result of reading such a
-// file, because a regular deletion would look like damage.
+// Many checkpoints may complete during one pass, and the files of subsumed checkpoints are deleted
+// as usual. The pass therefore skips each file that the newest checkpoint no longer lists. If such
+// a file was already being read, the result is ignored, because a regular deletion would look like
+// damage.
 //
 // A pass does not end while any file is damaged or unreadable. When it ends, each file of the
 // newest checkpoint has either been read intact, or been written since the pass began.
@@ -32,15 +34,21 @@ type verification struct {
 	ended   bool      // the job had ended before the takeover, so nothing is verified
 
 	// The following fields are set only during a pass.
-	asked       []string               // trigger ids of the requests that wait for the end of the pass
-	suspects    map[string]bool        // the files that may be damaged and are read first; see suspect.go
-	suspectedIn uint64                 // the newest checkpoint when the last suspect was added
-	stale       bool                   // the file that is being read became suspect during the read
-	newest      uint64                 // the id of the newest checkpoint
-	files       map[string]*StoredFile // the files of that checkpoint, by path
-	read        map[string]bool        // the files that were found intact
-	// rounds is the number of rounds that the pass has begun. A round reads those files of the then
-	// newest checkpoint that the pass has not read yet; see fillQueue.
+	asked    []string        // trigger ids of the requests that wait for the end of the pass
+	suspects map[string]bool // the files that may be damaged and are read first; see suspect.go
+	// suspectedIn is the id of the checkpoint that was the newest when files were last marked as
+	// suspect. While files are suspect, older checkpoints are not subsumed, because they may be the
+	// only intact ones.
+	suspectedIn uint64
+	// stale says that the file in the field reading was marked as suspect after its read had begun.
+	// The read may have missed the damage, so the file is read again even if it was found intact.
+	stale  bool
+	newest uint64                 // the id of the newest checkpoint
+	files  map[string]*StoredFile // the files of that checkpoint, by path
+	read   map[string]bool        // the files that were found intact
+	// rounds is the number of rounds that the pass has begun. A pass has several rounds, because new
+	// checkpoints add files while it runs. Each round takes the files of the newest checkpoint, leaves
+	// out those that the pass has already read, and reads the rest; see fillQueue.
 	rounds   int
 	target   uint64                 // the checkpoint from which the current round has taken its files
 	ofTarget map[string]*StoredFile // the files of the checkpoint in the field target
@@ -52,15 +60,17 @@ type verification struct {
 	unreadable map[string]string // the error of each file that could not be read
 	againAt    time.Time         // when damaged and unreadable files are next queued for a read
 
-	// repairFrom is the id of the first checkpoint that can repair all known damage, because that
-	// checkpoint is triggered after the latest damage was found. The id is 0 if no repair is expected.
+	// repairFrom is the id of the first checkpoint that is expected to repair all known damage. Only a
+	// checkpoint that is triggered after the latest damage was found can do that. If that checkpoint
+	// does not repair the damage, the id moves to a later checkpoint for another try. The id is 0 if
+	// no repair is expected.
 	repairFrom stream.CheckpointID
 	repairs    int // number of checkpoints that have completed without repairing the damage
 	failures   int // number of checkpoints that have failed during the repair
 	relapses   int // how often this pass has found newly written files damaged
-	// pausedUntil is the end of a pause in the repairs, which begins when newly written files keep
-	// turning out damaged (maxRelapses). If it is zero, there is no pause, and the subtasks are asked
-	// to repair damaged files before each checkpoint.
+	// pausedUntil is the time until which repairs are paused, or zero if they are not. They are paused
+	// when newly written files keep turning out damaged (maxRelapses). During the pause, the
+	// coordinator does not ask the subtasks to write damaged runs again.
 	pausedUntil time.Time
 }
 
@@ -72,9 +82,10 @@ const (
 	// readAgainAfter is the delay before damaged and unreadable files are read again. Someone may
 	// have put them back from a backup.
 	readAgainAfter = time.Minute
-	// maxRounds limits the number of rounds in a pass. Each round after the first reads the files that
-	// newer checkpoints have added meanwhile. Without the limit, the pass of a job that writes faster
-	// than the pass reads would never end.
+	// maxRounds limits the number of rounds in a pass. The first round reads the files of the newest
+	// checkpoint. Each further round reads the files that newer checkpoints have added meanwhile.
+	// Without the limit, a pass would never end if the job wrote files faster than the verification
+	// reads them.
 	maxRounds = 3
 	// maxListed limits how many damaged files, and how many repaired ones, are persisted and shown.
 	maxListed = 16
@@ -96,8 +107,9 @@ func (c *Coordinator) resumeVerification(now time.Time, e TookOver) {
 		return
 	}
 	if s := v.state; s.BeganAtMs != 0 {
-		// A repair writes new files, whose paths may sort before NextFile, so they would wrongly count as
-		// read. A pass that has found damage therefore starts over.
+		// If the persisted pass has found damage, it starts again from the first file. A repair writes
+		// new files, whose paths may sort before NextFile. If the pass continued at NextFile, those files
+		// would wrongly count as read.
 		if len(s.Damaged) > 0 || len(s.Repaired) > 0 && s.Repaired[0].RepairedAtMs >= s.BeganAtMs {
 			v.begin(time.UnixMilli(s.BeganAtMs))
 		}
@@ -133,7 +145,8 @@ func (c *Coordinator) verifyDue(now time.Time, effects []Effect) []Effect {
 	switch {
 	case s.BeganAtMs != 0:
 	case len(v.asked) > 0:
-		// Requests wait, but their pass was discarded when the job fell back to an older checkpoint.
+		// Requests with CheckpointRequested.Verify are waiting for the end of a pass. That pass was
+		// discarded when the job fell back to an older checkpoint, so a new pass begins.
 		c.suspectAll(now)
 	case c.config.VerifyInterval == 0:
 		return effects
@@ -188,8 +201,9 @@ func (v *verification) end(now time.Time) {
 	s.ProvedAtMs, s.SinceMs, s.BeganAtMs = now.UnixMilli(), s.BeganAtMs, 0
 	s.CheckpointId, s.Files, s.Bytes = v.target, s.FilesRead, s.BytesRead
 	for path := range v.ofTarget { // the order does not matter
-		// A newer checkpoint dropped this file before the pass had read it, so checkpoint v.target is not
-		// fully verified.
+		// v.target is the checkpoint whose files the pass has queued last. The pass has skipped a file of
+		// v.target if a newer checkpoint dropped that file before it was read. In that case v.target is
+		// not fully verified, so the result names no checkpoint.
 		if !v.read[path] {
 			s.CheckpointId = 0
 		}
@@ -197,14 +211,18 @@ func (v *verification) end(now time.Time) {
 	v.newest, v.files, v.ofTarget, v.read = 0, nil, nil, nil
 }
 
-// fillQueue begins a round with the files of the newest checkpoint that the pass has not read.
+// fillQueue begins the next round of the pass. A round reads the files in v.queue. fillQueue takes
+// the files of the newest checkpoint, leaves out those that the pass has already found intact, and
+// queues the rest in the order of their paths.
 func (v *verification) fillQueue() {
 	v.queue = slices.DeleteFunc(slices.Sorted(maps.Keys(v.files)), func(path string) bool { return v.read[path] })
 	v.target, v.ofTarget = v.newest, v.files
 	v.rounds++
 }
 
-// takeNext sets v.reading to the next file that the newest checkpoint still lists, if there is one.
+// takeNext chooses the next file to read, sets v.reading to its path, and reports whether there is
+// such a file. Files in v.again go before those in v.queue. A file that the newest checkpoint no
+// longer lists is skipped.
 func (v *verification) takeNext() bool {
 	for v.reading = ""; v.files[v.reading] == nil; {
 		switch {
@@ -225,9 +243,13 @@ func (v *verification) takeNext() bool {
 	return true
 }
 
-// readAgain queues the damaged and unreadable files for another read. If these files have kept the
-// pass from ending for a whole Config.VerifyInterval, readAgain begins the next pass instead,
-// because other files may have been damaged meanwhile.
+// readAgain queues the damaged and unreadable files for another read. It also schedules another
+// checkpoint to repair the damage, if the last one has not done so or if a pause in the repairs has
+// ended.
+//
+// A pass does not end while such files exist. If the pass has read all other files and has lasted
+// for a whole Config.VerifyInterval, readAgain begins a new pass instead of queueing the files. The
+// files that were intact may have been damaged meanwhile.
 func (c *Coordinator) readAgain(now time.Time) {
 	v := &c.verification
 	v.againAt = now.Add(c.readAgainDelay())
@@ -286,10 +308,13 @@ func (c *Coordinator) fileVerified(now time.Time, e FileVerified, effects []Effe
 	return v.repaired(now, 0, func(d *metapb.DamagedFile) bool { return d.Path == e.Path }, effects)
 }
 
-// Integrity returns the state of the verification that is persisted in the HA store, or nil if no
-// pass has begun or is planned. The result does not name unreadable files, and names at most
-// maxListed damaged ones. Its field NextFile is therefore lowered to the first file that is left
-// out, so that a new leader reads that file again.
+// Integrity returns the state of the verification, in the form in which it is persisted in the HA
+// store. The result is nil if periodic verification is disabled, no pass is in progress, and none
+// has ended.
+//
+// The result names no unreadable files, and at most maxListed damaged ones. A new leader must read
+// the omitted files again, and it continues the pass at the path in the field NextFile. That field
+// is therefore lowered to the smallest path of an omitted file.
 func (c *Coordinator) Integrity() *metapb.Integrity {
 	v := &c.verification
 	if c.config.VerifyInterval == 0 && v.state.BeganAtMs == 0 && v.state.ProvedAtMs == 0 {
@@ -308,8 +333,9 @@ func (c *Coordinator) Integrity() *metapb.Integrity {
 	return s
 }
 
-// Verifying returns how many files the pass in progress has yet to read, how many are damaged, and
-// the error of a file that can't be read at present, or "".
+// Verifying returns the number of files that the pass in progress has yet to read, and the number
+// of damaged files. If any file can't be read at present, problem is the error for one such file.
+// Otherwise problem is "".
 func (c *Coordinator) Verifying() (left, damaged int, problem string) {
 	v := &c.verification
 	if left = len(v.queue) + len(v.unreadable); v.reading != "" {

@@ -34,7 +34,8 @@
 // to the job's state machines. TaskManagers register and report their running subtasks, and each
 // JobMaster compares these reports with the persisted deployment of its job. The comment of package
 // execgraph describes these steps. takeoverreport.go only summarizes their outcome for the log and
-// the REST API.
+// the REST API. recovery.go has nothing to do with a takeover: it implements `weir recover`, for a
+// cluster that has lost its HA metadata.
 //
 // Package execgraph decides which subtasks keep running and which restart: execgraph/takeover.go
 // after the loss of the leader, and execgraph/lost.go after the loss of a worker or TaskManager.

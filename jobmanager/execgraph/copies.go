@@ -32,18 +32,20 @@ const (
 // standbyCopies records on which TaskManager the standby copy of each slot is kept. That
 // TaskManager is called the copy's place. Each slice is indexed by slot.
 type standbyCopies struct {
-	// placed has the TaskManager that the slot pool has granted for each copy. While the field pending
-	// is set, the pool has not responded yet, and the elements are the TaskManagers that the graph has
-	// asked for. A slot without keyed subtasks gets a TaskManager too, because its subtasks also need
-	// a free slot to restart in if their host is lost.
+	// The field placed has the TaskManager that the slot pool has granted for each copy. While the
+	// field pending is set, the pool has not responded yet, and the field placed has the TaskManagers
+	// that the graph has asked for.
+	//
+	// A slot without keyed subtasks needs no copy, but it gets a TaskManager too. If the slot's host
+	// is lost, its subtasks also need a free slot in which to restart.
 	placed  []Slot
 	noSlot  []bool
 	pending bool
 	changed bool // the graph has modified the field placed, and not told the pool yet
 
-	// active has the TaskManagers on which workers actually keep copies. The field graph is the job
-	// graph for which these copies were made, so its parallelism determines which key groups each copy
-	// has. That field is nil before the job's first deployment.
+	// The field active has the TaskManagers on which workers actually keep copies. The field graph is
+	// the job graph for which these copies were made. The parallelism of that job graph determines
+	// which key groups each copy has. The field graph is nil before the job's first deployment.
 	active []Slot
 	graph  *job.Graph
 
@@ -73,7 +75,8 @@ func (g *Graph) CopyPlace(slot int) (taskManager string, hasSlot bool) {
 	return c.placed[slot].TaskManager, slot >= len(c.noSlot) || !c.noSlot[slot]
 }
 
-// addCopies adds the places of the standby copies to a request for slots.
+// addCopies adds the standby copies to a request for slots. It lists the TaskManager that the graph
+// prefers for each copy, and the TaskManagers that the copies should avoid.
 func (s *step) addCopies(r *RequestSlots) {
 	c := &s.copies
 	if !s.cfg.Copies {
@@ -102,8 +105,9 @@ func (s *step) copiesGranted(e SlotsGranted) {
 	}
 }
 
-// relocateCopies gives up the places of copies that a TaskManager can't keep. advanceCopies then
-// asks the pool for other places.
+// relocateCopies handles a TaskManager that can't keep some standby copies. It clears the
+// assignment of these copies to that TaskManager. advanceCopies then asks the slot pool for other
+// TaskManagers.
 func (s *step) relocateCopies(e RelocateCopies) {
 	c := &s.copies
 	c.avoidedSince[e.TaskManager] = s.now
@@ -114,9 +118,12 @@ func (s *step) relocateCopies(e RelocateCopies) {
 	}
 }
 
-// adoptCopies takes over the copies that a worker has kept under an earlier leader, so that they
-// are not downloaded again elsewhere. If the TaskManager registers only after the takeover, that
-// worker is stopped, but the next worker there finds the files in its cache.
+// adoptCopies records that a TaskManager has kept the standby copies of the given slots under an
+// earlier leader. The copies then stay on that TaskManager, and are not downloaded again elsewhere.
+//
+// The TaskManager may register only after the takeover has ended. The graph then stops the worker
+// that has kept the copies, and starts a new one on the same TaskManager. The new worker finds the
+// files in its cache.
 func (s *step) adoptCopies(taskManager string, slots []int) {
 	c, n := &s.copies, s.graph.KeyedSlots()
 	if !s.cfg.Copies || c.graph != s.graph || !s.now.Before(c.pausedUntil) {
@@ -165,8 +172,10 @@ func (s *step) expectCopies() {
 }
 
 // pauseCopies suspends the downloads of standby copies when a region restarts after a failure.
-// There are two reasons. The job has to catch up, and needs the bandwidth of the store and of the
-// disks for that. Also, a lost host may only have been restarted, and may come back with its files.
+// There are two reasons. First, the job has to catch up, and needs the bandwidth of the checkpoint
+// store and of the disks for that. Second, a lost host may merely be rebooting. If it comes back
+// with its files, these files need not be downloaded again.
+//
 // A new pause begins only if the last one ended at least Config.CopiesPause ago, so a job that
 // keeps failing still updates its copies.
 func (s *step) pauseCopies() {
@@ -189,8 +198,8 @@ func (s *step) loseCopies(taskManager string) {
 	}
 }
 
-// delayCopyWorker is called when worker w has ended. If w kept standby copies, it sets the earliest
-// time at which advanceCopies may start another worker there.
+// delayCopyWorker is called when the worker w has ended. If w kept standby copies, delayCopyWorker
+// sets the earliest time at which advanceCopies may start another worker on the same TaskManager.
 func (s *step) delayCopyWorker(w *Worker) {
 	if !s.copies.keptBy(w.TaskManager) {
 		return
@@ -223,7 +232,8 @@ func (g *Graph) proposeCopies(target *job.Graph, slots []Slot, sizes []uint64) {
 	}
 }
 
-// advanceCopies activates the copies that the pool has placed, and starts their workers.
+// advanceCopies puts the standby copies into effect on the TaskManagers that the slot pool has
+// granted for them. It also starts the workers that are needed to keep these copies.
 func (s *step) advanceCopies() {
 	c := &s.copies
 	if !s.cfg.Copies {
@@ -249,11 +259,14 @@ func (s *step) advanceCopies() {
 	}
 }
 
-// activateCopies tells the workers to keep the standby copies on the TaskManagers that the pool has
-// granted, by copying the field placed to the field active. During the pause after a takeover or a
-// failure (see pausedUntil), it activates no new copy. In that pause it only drops each copy whose
-// subtasks have moved to the copy's TaskManager, because such a copy would be lost together with
-// its subtasks (I63).
+// activateCopies puts the standby copies into effect on the TaskManagers that the slot pool has
+// granted. It does so by setting the field active from the field placed. The workers then keep the
+// copies on these TaskManagers.
+//
+// No new copy is activated during the pause after a takeover or a failure (see pausedUntil). But
+// the subtasks of a slot may have restarted on the TaskManager that keeps the slot's copy. Such a
+// copy is dropped even during the pause, because a loss of that TaskManager would destroy both the
+// subtasks and their copy (I63).
 func (s *step) activateCopies() {
 	c := &s.copies
 	next := make([]Slot, s.graph.KeyedSlots())
@@ -272,7 +285,8 @@ func (s *step) activateCopies() {
 	}
 }
 
-// HasSlot reports whether the job has a slot on a TaskManager, or is preparing one there.
+// HasSlot reports whether the job has a slot on a TaskManager. The additional slots for a rescale,
+// a move or an upgrade count too.
 func (g *Graph) HasSlot(taskManager string) bool {
 	return slices.Contains(g.slots, Slot{taskManager}) || slices.Contains(g.change.spare, Slot{taskManager})
 }

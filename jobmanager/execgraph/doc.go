@@ -3,8 +3,10 @@
 // subtask, and it applies the restart strategy.
 //
 // The package is pure: Step takes a time and an event and appends effects to the caller's slice. It
-// uses no network, file, clock or lock, so the effects depend only on the events. The JobMaster
-// executes the effects and feeds their results back as events.
+// uses no network, file, clock or lock, so the effects depend only on the events. The caller is the
+// JobMaster, which manages one job in the leading JobManager (the leader). The JobMaster executes
+// the effects and feeds their results back as events. In the comments, "the graph" is the execution
+// graph (type Graph), not the job graph, and "the coordinator" is the job's checkpoint coordinator.
 //
 // # Terms
 //
@@ -14,10 +16,11 @@
 // is a connected component of the job graph and consists of whole vertices. Its subtasks exchange
 // records, so they start, fail and restart together, while other regions keep running.
 //
-// Each deployment of a region gets a new incarnation number and a new attempt. An attempt consists
-// of the leader's epoch and a counter. An execution is a subtask together with an incarnation
-// number and an attempt. The reports and checkpoint files of a subtask carry its attempt, so the
-// messages of a replaced attempt are recognized and ignored.
+// Each deployment of a region gets a new incarnation number and a new attempt id. The attempt id
+// (job.Attempt) consists of the leader's epoch and a counter. One run of a subtask is called an
+// attempt, or an execution. It is identified by the subtask, the incarnation number and the attempt
+// id. The reports and checkpoint files of a subtask carry its attempt id, so the messages of a
+// replaced attempt are recognized and ignored.
 //
 // # Deployment and failover
 //
@@ -27,8 +30,9 @@
 // executions that it knows nothing of, and would use their incarnation and attempt numbers again.
 //
 // After a failure, the region's remaining attempts are cancelled (fail.go). The region is deployed
-// again only when all of them have returned, or their process counts as lost (I2). Otherwise two
-// attempts of one subtask would read the same input and write to the same sink.
+// again only when each of these attempts has ended, or has been lost with its worker (I2). If the
+// region were deployed earlier, two attempts of one subtask would read the same input and write to
+// the same sink.
 //
 // # What a new leader does
 //
@@ -38,9 +42,10 @@
 //
 //  1. The new leader makes a Graph from the persisted deployment (New). The job is RECONCILING.
 //  2. Each TaskManager connects to the new leader and reports its executions (Registered).
-//  3. The graph compares the reports with the persisted deployment (takeover.go). It adopts each
-//     region whose subtasks all still run, so that region does not restart. It restarts every other
-//     region from the newest checkpoint, without waiting any longer than Start.ReportDeadline.
+//  3. The graph compares the reports with the persisted deployment (takeover.go). If all subtasks
+//     of a region still run, the graph adopts the region, which means that the region keeps
+//     running. The remaining regions restart from the newest checkpoint. The graph waits for
+//     missing reports only until Start.ReportDeadline.
 //  4. The workers of adopted regions confirm that they know the new leader (lost.go). The graph
 //     then emits Adopted, and package coordinator resumes the checkpoints.
 //

@@ -73,12 +73,15 @@ type TakenOver struct {
 	Reasons            []string // why each restarted region was not adopted
 }
 
-// Confirm asks the workers of adopted executions to confirm that they know this leader. Each worker
+// Confirm asks the workers of the executions to confirm that they know this leader. It is emitted
+// for executions that keep running after a change of leader, or after their TaskManager has
+// reconnected. These executions take part in no checkpoint until Adopted is emitted. Each worker
 // responds with Confirmed.
 type Confirm struct{ Executions []Execution }
 
-// Adopted notifies the coordinator that the executions keep running. It is emitted when their
-// workers have confirmed, or when Config.ConfirmTimeout has expired.
+// Adopted notifies the coordinator that the executions have kept running through a change of leader
+// or a reconnect, and can take part in checkpoints again. It is emitted when their workers have
+// responded to Confirm, or when Config.ConfirmTimeout has expired.
 type Adopted struct{ Executions []Execution }
 
 // Deploy sends the new attempts to their workers.
@@ -134,10 +137,11 @@ type WorkerKilled struct{ Failure Failure }
 // timer.
 type SetTimer struct{ At time.Time }
 
-// RescalePreloads asks the JobMaster to make the workers download the job's state to the slots that
-// Graph.Preloading returns. The response is Preloaded. The effect is repeated if one of those slots
-// had to be replaced. The field Own is true if the graph itself has started the change, and no
-// Rescale event has requested it.
+// RescalePreloads asks the JobMaster to start a preload: while the job keeps running, the workers
+// of its next deployment download the job's state. Graph.Preloading returns the slots of that
+// deployment. The response is Preloaded. The effect is emitted again if one of those slots has to
+// be replaced, or if slots are added. The field Own is false if a Rescale event has requested the
+// next deployment, and true otherwise.
 type RescalePreloads struct{ Own bool }
 
 // HandOverReady is the response to PrepareHandOver. It recommends a placement for the job that

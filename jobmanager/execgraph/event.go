@@ -13,9 +13,9 @@ type Event interface{ execgraphEvent() }
 // Schedule starts the job.
 type Schedule struct{}
 
-// Promote tells a standby job (the new job of a blue/green upgrade) to deploy its regions. The
-// field After is the incarnation that wrote the snapshot from which the job starts. The job's own
-// incarnations get numbers above that one.
+// Promote tells a standby job to deploy its regions. A standby job is the new job of a blue/green
+// upgrade, and deploys nothing before this event. The field After is the incarnation that wrote the
+// snapshot from which the job starts. The job's own incarnations get higher numbers than After.
 type Promote struct{ After job.Incarnation }
 
 // CheckpointsRead reports that a new leader has read the job's checkpoints. Regions cannot restart
@@ -42,7 +42,8 @@ type Registered struct {
 type WorkerPortClosed struct{ TaskManager string }
 
 // Confirmed is the response to Confirm. It reports that the job's worker on TaskManager knows this
-// leader, and it covers the worker's executions of one incarnation.
+// leader. The confirmation applies only to the worker's executions with the given incarnation
+// number, that is, to one deployment of one region.
 type Confirmed struct {
 	TaskManager string
 	Incarnation job.Incarnation
@@ -56,14 +57,15 @@ type SlotsGranted struct {
 	TaskManagers []string
 	// Free is the total number of slots that the job could have, including those granted.
 	Free int
-	// The field Leave lists the TaskManagers that the job should move away from, because they are
-	// being drained or are blocked. The field Room is the number of free slots on the other
-	// TaskManagers.
+	// The field Leave lists the TaskManagers that the job should move away from. Such a TaskManager is
+	// being drained (emptied of all jobs), or is blocked (excluded after failures). The field Room is
+	// the number of free slots on the other TaskManagers.
 	Leave []string
 	Room  int
-	// LeaveBy has a deadline for each TaskManager in Leave. Until that deadline the job may keep
-	// running on the TaskManager, while the job's next hosts preload its state. If a TaskManager has
-	// no entry, the job leaves it without a preload.
+	// LeaveBy has deadlines for the TaskManagers in Leave. The job may keep running on such a
+	// TaskManager until the deadline. Meanwhile the hosts to which the job will move download the
+	// job's state (the preload). If a TaskManager has no entry, the job leaves that TaskManager
+	// without a preload.
 	LeaveBy map[string]time.Time
 	// Copies and NoSlot are indexed by slot. Copies[i] is the TaskManager that should keep the standby
 	// copy of slot i, or "" if there is none. NoSlot[i] is true if that TaskManager has no free slot,
@@ -106,9 +108,9 @@ type WorkerExited struct {
 	// Stuck lists the subtasks that ignored their cancellation. It is set only if the worker was
 	// killed because of them.
 	Stuck []job.SubtaskID
-	// Kind says how the program has caused the exit, if it has, and Records lists the input records
-	// that are suspected. The graph uses neither field. They are for package diagnosis, which looks
-	// for the record at which a job keeps failing (see diagnosis.WorkerEnded).
+	// If the user's program has caused the exit, the field Kind says how. The field Records lists the
+	// input records that may have caused the exit. The graph uses neither field. They are for package
+	// diagnosis, which looks for the record at which a job keeps failing (see diagnosis.WorkerEnded).
 	Kind    metapb.FailedRecord_Kind
 	Records []*metapb.FailedRecord
 }
@@ -163,7 +165,8 @@ type FailRegions struct {
 
 // CheckpointCompleted reports that the job has completed a checkpoint, and that the next one is due
 // at NextDue. The restart strategy may forget old failures once a job has made progress for long
-// enough. The job's running time counts as progress only up to NextDue (see endRun).
+// enough. A job makes progress only while it completes checkpoints. So if no further checkpoint
+// completes, the running time after NextDue does not count as progress (see endRun).
 type CheckpointCompleted struct{ NextDue time.Time }
 
 // RestartNow restarts the region with the index Region, because the cause of its failures was
@@ -175,14 +178,16 @@ type RestartNow struct {
 }
 
 // ResultPersisted reports that the job's terminal state is persisted (I6), so slots and workers can
-// be released. State is FINISHED if the job has completed its final checkpoint. Otherwise it is the
-// state that the JobTerminal effect asked to persist.
+// be released. The field State is FINISHED if the job has completed its final checkpoint. Otherwise
+// the field repeats JobTerminal.State, which is FAILED or CANCELED.
 type ResultPersisted struct{ State JobState }
 
-// Rescale changes the job's parallelism to that of the job graph in the field Graph, which must be
-// built from the same plan as the current job graph. The response is RescaleReady or RescaleFailed,
-// or Rescaled if nothing needs to change. If all regions are down, no RescaleReady is emitted, and
-// Rescaled follows when the job runs with the new parallelism.
+// Rescale changes the job's parallelism. The field Graph is the job graph with the new parallelism.
+// It must be built from the same plan as the current job graph.
+//
+// The response is normally RescaleReady or RescaleFailed. If the parallelism is already the
+// requested one, the response is Rescaled. If no region is deployed when the event arrives, the
+// graph skips RescaleReady, and emits Rescaled once the job runs with the new parallelism.
 type Rescale struct {
 	Graph *job.Graph
 	// Fewer, if true, lets the job run with fewer slots than Graph needs. The job scales up when
@@ -193,8 +198,9 @@ type Rescale struct {
 	Deadline time.Time
 }
 
-// Preloaded is the response to RescalePreloads. It reports that the next hosts have downloaded
-// enough of the state, or that the job should wait for them no longer.
+// Preloaded is the response to RescalePreloads. It reports that the hosts of the job's next
+// deployment have downloaded enough of the job's state, or that the job should stop waiting for
+// these downloads.
 type Preloaded struct{}
 
 // PrepareHandOver prepares an upgrade, in which the job hands its state over to a successor job.
@@ -207,8 +213,9 @@ type PrepareHandOver struct {
 	Deadline time.Time // when the hand-over should be complete; zero means no preload
 }
 
-// ShortenHandOver sets an earlier deadline for the hand-over of the job's state to a successor,
-// which PrepareHandOver has begun. A later deadline is ignored.
+// ShortenHandOver replaces the deadline that PrepareHandOver has set for the hand-over of the job's
+// state to a successor job. The event is ignored unless its Deadline is earlier than the current
+// deadline.
 type ShortenHandOver struct{ Deadline time.Time }
 
 // AbandonChange cancels the preparation of an upgrade or of a rescale. If the field HandOver is

@@ -31,9 +31,9 @@ func (s *step) failRegions(regions []*region, f Failure, fatal bool) {
 	}
 }
 
-// stopRegion cancels the live attempts of r. It tells the coordinator immediately, without waiting
-// for the attempts to end, so that the other regions stop waiting for checkpoints that can't
-// complete.
+// stopRegion cancels the live attempts of r. It immediately tells the coordinator that these
+// attempts are lost, without waiting for them to end. The other regions then stop waiting for
+// checkpoints that can't complete.
 func (s *step) stopRegion(r *region, reason string) {
 	r.setPhase(regionStopping)
 	r.stopDeadline = s.now.Add(s.cfg.CancelGrace + stopMargin)
@@ -67,10 +67,11 @@ func (s *step) stopRegion(r *region, reason string) {
 // running. It tells the restart strategy for how long the job has made progress, so that the
 // strategy can forget old failures.
 //
-// Running time counts as progress only until a checkpoint is overdue, and not at all if the job has
-// completed no checkpoint since its restart. A job that completes no checkpoint restarts from the
-// same state, and may fail at the same record. If its running time counted, a long replay up to
-// that record would reset the failure count each time.
+// A job that completes no checkpoint always restarts from the same state, and may fail at the same
+// record again. The replay up to that record may take long. If the replay counted as progress, the
+// strategy would forget the earlier failures after every restart. So running time counts as
+// progress only if the job has completed a checkpoint since its restart, and only until the next
+// checkpoint is overdue.
 func (s *step) endRun() {
 	if !s.checkpointDue.IsZero() {
 		s.cfg.Restart.Ran(&s.history, min(s.now.Sub(s.runningSince), s.checkpointDue.Sub(s.runningSince)))
@@ -129,14 +130,15 @@ func (s *step) maybeStopped(r *region) {
 	s.scheduleRestart(r)
 }
 
-// incidentWindow is the time within which several lost processes, or failures of several regions on
-// one host, count as one failure for the restart strategy. The regions notice a fault of a host one
-// after another. If each counted, a single fault could use up all restarts of a job (I59).
+// incidentWindow is the time within which related failures count as one failure for the restart
+// strategy. Two failures are related if both involve a lost process, or if both occur on the same
+// host. The regions notice a fault of a host one after another. If the failure of each region
+// counted separately, a single fault could use up all restarts of a job (I59).
 const incidentWindow = time.Second
 
-// linkWindow is used instead of incidentWindow when a data connection has failed. That failure and
-// another one count as one if they occur within linkWindow, they involve the same TaskManager, and
-// the other failure is a failed connection or a lost process. linkWindow is longer than
+// linkWindow is the time within which a failed data connection and a second failure count as one
+// failure for the restart strategy. The second failure must be another failed connection or a lost
+// process, and both failures must involve the same TaskManager. linkWindow is longer than
 // incidentWindow because each region has its own connections, whose deadlines expire at different
 // times.
 const linkWindow = 10 * time.Second
@@ -217,10 +219,10 @@ func (s *step) joinsIncident(r *region) bool {
 		(endsAt(r.cause, in.cause, in.lost) || endsAt(in.cause, r.cause, r.lost)) && apart < linkWindow
 }
 
-// endsAt reports whether the failure in link is a failed data connection, and one of its two ends
-// is at a TaskManager that is involved in the second failure (the parameter other). The second
-// failure must be a failed connection too, or the loss of a process. The caller indicates such a
-// loss with the parameter lost.
+// endsAt reports whether two failures, the parameters link and other, involve the same TaskManager.
+// The first failure must be a failed data connection. The second must be a failed connection too,
+// or the loss of a process. The caller indicates such a loss with the parameter lost. A failed
+// connection involves the TaskManagers at both of its ends.
 func endsAt(link, other Failure, lost bool) bool {
 	if link.Peer == "" || other.Peer == "" && !lost {
 		return false
@@ -291,8 +293,8 @@ func (s *step) resultPersisted(e ResultPersisted) {
 		s.setState(Running) // there is no direct transition from RESTARTING to FINISHED
 	}
 	s.setState(e.State)
-	// All sinks have committed, so live subtasks count as finished even if their final status has
-	// not arrived.
+	// If the job has finished, all its sinks have committed. Live subtasks then count as finished,
+	// even if their final status has not arrived.
 	if e.State == Finished {
 		for _, id := range s.graph.Subtasks() {
 			if x := s.executions[id]; x.State.Live() {

@@ -20,8 +20,9 @@ import (
 //	                                   ▼      ▼   ▼
 //	                               FINISHED  FAILED  CANCELED
 //
-// Users see a job that waits for its first slots as CREATED. A job that an earlier leader deployed
-// starts as RECONCILING, until the TaskManagers have reported which executions run (takeover.go).
+// A job in the state Starting has not been deployed yet, and users still see it as CREATED. A job
+// that an earlier leader deployed begins as RECONCILING. It stays in that state until the
+// TaskManagers have reported which executions run (takeover.go).
 type JobState uint8
 
 // Job states.
@@ -126,7 +127,7 @@ type Worker struct {
 	TaskManager string
 	ID          uint64
 	Ready       bool      // the worker has built the program and reported its addresses
-	Since       time.Time // when the worker was started; valid only until it is ready
+	Since       time.Time // when the worker was started; valid only while Ready is false
 	Data, Unix  string
 	Host        string
 	Machine     string // identifies the host; workers on one host connect over unix sockets
@@ -146,8 +147,9 @@ type Worker struct {
 //	  │                              ▼ failure or cancel
 //	  └── delay over ── backoff ◀── stopping ──▶ stopped
 //
-// A region is adopted if a new leader finds its subtasks running. A stopping region ends in stopped
-// if the job is failing, being cancelled or finished, and otherwise restarts after the backoff.
+// A region is adopted if a new leader finds its subtasks running. From regionStopping, a region
+// moves to regionStopped if the job is failing, is being cancelled or has finished. Otherwise the
+// region moves to regionBackoff, and restarts when the back-off has ended.
 type regionPhase uint8
 
 const (
@@ -161,7 +163,8 @@ const (
 
 var regionPhaseNames = [...]string{"?", "idle", "deploying", "running", "stopping", "backoff", "stopped"}
 
-// String returns the name of the phase in test transcripts.
+// String returns the name of the phase. The tests print this name in their expected output (see
+// testdata).
 func (p regionPhase) String() string { return regionPhaseNames[p] }
 
 // regionTransitions lists the legal transitions of a region.
@@ -272,7 +275,8 @@ type Failure struct {
 	Stalled bool
 	// Excused is set if the failure must not count against the restart strategy. For example, package
 	// diagnosis excuses failures while it replays the input to find the record at which the job keeps
-	// failing. After an excused failure the region restarts immediately.
+	// failing. After an excused failure the region restarts immediately, unless the failure joins an
+	// incident that already has a back-off (see joinsIncident).
 	Excused bool
 	// Repeated is set by the graph if Config.SameFault says that the previous failure had the same
 	// cause. Like an excused failure, a repeated one does not count against the restart strategy, and
@@ -291,11 +295,11 @@ type Config struct {
 	// SameFault, if set, reports whether the failure next has the same cause as the failure previous.
 	// If so, the restart strategy does not count the second failure.
 	SameFault func(previous, next Failure) bool
-	// StateAtRisk, if set, reports whether a restart might lose state, because the running subtasks
-	// may hold state that can't be recovered from any restorable checkpoint. While that is so, the
-	// graph stops no running region for a move or a rescale that has no checkpoint (I53). The caller
-	// must send a Tick when the risk has ended, so that a postponed move to other TaskManagers
-	// continues.
+	// StateAtRisk, if set, reports whether a restart might lose state. That is the case if the running
+	// subtasks may hold state that no restorable checkpoint contains. A move or a rescale sometimes
+	// has to stop the job without taking a checkpoint first. While StateAtRisk returns true, the graph
+	// postpones such a stop if any region is running (I53). The caller must send a Tick when the risk
+	// has ended, so that a postponed move to other TaskManagers continues.
 	StateAtRisk func() bool
 	// StateBytes, if set, returns the size of the keyed state of each vertex. The graph uses the sizes
 	// to place subtasks where most of their state is.
@@ -304,9 +308,9 @@ type Config struct {
 	CanPreload bool
 	// Copies says that the job keeps standby copies of its state on other TaskManagers.
 	Copies bool
-	// CopiesPause is the length of two pauses in the work on standby copies. After a takeover by a new
-	// leader, the job makes no new copy for this time. After a failure, the job does not update its
-	// existing copies for this time either. The default is 10 s.
+	// CopiesPause is how long the work on standby copies pauses. There are two such pauses. After a
+	// takeover by a new leader, the job makes no new copies. After a failure, the job makes no new
+	// copies and does not update the existing ones. The default is 10 s.
 	CopiesPause time.Duration
 	// ConfirmTimeout is how long workers have to confirm that they know this leader. The default is
 	// 5 s.
@@ -385,15 +389,15 @@ type Graph struct {
 	// currentRequest is the Number of the RequestSlots whose responses are accepted, or 0.
 	currentRequest    uint64
 	restores          uint64               // number of RestoreSnapshots emitted
-	free              int                  // latest SlotsGranted.Free
-	leave             []string             // latest SlotsGranted.Leave
-	leaveBy           map[string]time.Time // latest SlotsGranted.LeaveBy
+	free              int                  // slots that the job could have in total (SlotsGranted.Free)
+	leave             []string             // TaskManagers to move away from (SlotsGranted.Leave)
+	leaveBy           map[string]time.Time // by TaskManager: when the job must have left it (SlotsGranted.LeaveBy)
 	startDuration     time.Duration
-	room              int       // latest SlotsGranted.Room
+	room              int       // free slots to which the job could move (SlotsGranted.Room)
 	steps             uint64    // number of calls of Step
 	incident          incident  // the latest incident
 	terminalRequested bool      // JobTerminal was emitted, and the result is being persisted
-	timer             time.Time // time of the last SetTimer
+	timer             time.Time // time for which the last SetTimer has requested a Tick
 }
 
 // Start is the initial state of a Graph, which the leader takes from the job's HA metadata.
@@ -403,8 +407,9 @@ type Start struct {
 	Attempt     uint32          // highest persisted attempt number
 	Restarts    int
 	Standby     bool // the job is the standby job of an upgrade, and has not been promoted
-	// Deployed is the graph of the last deployment, or nil if the job was never deployed. If it is
-	// set, the job is Reconciling until the TaskManagers have reported their executions.
+	// Deployed is the job graph of the last deployment, or nil if the job was never deployed. If
+	// Deployed is not nil, the job is RECONCILING until the TaskManagers have reported their
+	// executions.
 	Deployed       *job.Graph
 	Regions        []Region  // the last deployment of each region; Region.Subtasks is not set
 	Slots          []string  // TaskManager of each slot of Deployed; "" or absent if unknown
@@ -493,7 +498,8 @@ func (g *Graph) StandbyReady() bool {
 // its slot is missing.
 func (g *Graph) TaskManagerFor(s job.SubtaskID) string { return g.slots[s.Index].TaskManager }
 
-// Restarts returns the number of region restarts.
+// Restarts returns the number of region restarts. Planned restarts, such as those for a rescale or
+// a move, do not count.
 func (g *Graph) Restarts() int { return g.restarts }
 
 // Failure returns the cause of the job's failure or of its last restart.
@@ -545,10 +551,11 @@ type Location struct {
 	Subtasks []job.SubtaskID
 }
 
-// Locations returns the worker of each subtask, for a Deploy. The result is computed from the slots
-// and not from the current attempts, because it must include the regions that are down. There are
-// two reasons for that. A worker divides its memory among all subtasks that it may run. And the
-// workers of earlier releases refuse a Deploy that gives the locations of only a part of a region.
+// Locations returns the worker of each subtask. The result is sent to the workers with a Deploy. It
+// must also include the regions that are not deployed at present, so it is computed from the slots
+// and not from the current attempts. These regions are needed for two reasons. First, a worker
+// divides its memory among all subtasks that it may run. Second, the workers of earlier releases
+// refuse a Deploy that gives the locations of only a part of a region.
 func (g *Graph) Locations() (all []Location) {
 	index := map[string]int{}
 	for _, id := range g.graph.Subtasks() {

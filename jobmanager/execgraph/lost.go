@@ -19,11 +19,12 @@ import (
 //
 // The loss of the leader is handled in takeover.go.
 //
-// After a reconnect or a change of leader, workers must confirm their executions before the
-// coordinator includes these executions in checkpoints. A subtask that believes that it has no
-// leader cancels every barrier (taskmanager/barriercore). Barriers travel between workers, so the
-// first one could reach a worker before the news of the new leader does, and that checkpoint would
-// fail.
+// After a reconnect or a change of leader, each worker must confirm that it knows the leader. Only
+// then does the coordinator include the worker's executions in checkpoints. The reason is that a
+// subtask cancels every checkpoint barrier while it believes that it has no leader
+// (taskmanager/barriercore). Barriers travel directly between workers. If the coordinator did not
+// wait, a barrier could reach a worker before the worker has heard from the leader, and that
+// checkpoint would fail.
 
 // ---- lost workers ----
 
@@ -62,10 +63,10 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 	var hit []*region
 	var gone []job.SubtaskID
 	for _, r := range s.regions {
-		// An idle region fails too if it was waiting for this worker. Otherwise the restart strategy
-		// would not count the failures of a worker that never starts. The exception is a worker that was
-		// killed because the subtasks of another region were stuck. The idle region then does not fail,
-		// and just waits for the next worker (I32).
+		// An idle region fails too if it was waiting for this worker. If it did not fail, the restart
+		// strategy would not count the failures of a worker that never starts. There is one exception:
+		// the worker may have been killed because the subtasks of another region ignored their
+		// cancellation. The idle region then does not fail, and just waits for the next worker (I32).
 		touched := r.phase == regionIdle && len(exit.Stuck) == 0 && s.active() && s.hasSlotOn(r, w.TaskManager)
 		// A region without live attempts has no execution to fail. Skipping its scan saves time when
 		// thousands of workers exit one by one.
@@ -94,9 +95,11 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 	if len(gone) == 1 {
 		f.Subtask = &gone[0]
 	}
-	// Other workers often notice a lost worker first, and fail with a broken connection. In
-	// that case, make the lost worker the root cause. Don't do so if the worker was killed for
-	// ignoring its cancellation, because then it exited after the failure.
+	// Subtasks in other workers often fail with a broken connection before the exit of this worker is
+	// reported. Their region is then already stopping, with the broken connection as its cause.
+	// Replace that cause with the loss of the worker. The exception is a worker that was killed for
+	// ignoring a cancellation: its exit followed the region's failure, and so can't have caused that
+	// failure.
 	var noticed []*region
 	for _, r := range hit {
 		if r.phase == regionStopping && r.cause.Peer != "" && len(exit.Stuck) == 0 {
@@ -157,7 +160,7 @@ func (s *step) taskManagerLost(e TaskManagerLost) {
 	}
 	if lost {
 		s.currentRequest = 0
-		// Abandon the round: the deployment that is being persisted refers to the lost slots.
+		// Abandon the deployment that is being persisted, because it refers to the lost slots.
 		if s.round == roundPersisting {
 			s.round, s.roundRegions = roundNone, nil
 		}
@@ -248,8 +251,9 @@ func (s *step) confirmOrStopWorker(w *Worker, reported []Status) {
 
 // ---- confirmation by workers ----
 
-// confirmation holds adopted executions until all their workers have confirmed that they know this
-// leader.
+// confirmation lists executions that have kept running through a change of leader or a reconnect.
+// The graph reports them to the coordinator (Adopted) once all their workers have confirmed that
+// they know this leader.
 type confirmation struct {
 	executions []Execution
 	awaited    map[workerRegion]bool

@@ -7,10 +7,11 @@ import (
 	"github.com/weirstream/weir/internal/cluster/job"
 )
 
-// This file moves a job off the TaskManagers that are drained or blocked. A running job moves as in
-// a rescale to the same parallelism: it takes a checkpoint first, so that few records are processed
-// twice. If one of its regions is not running, the job can't complete a checkpoint, and so it moves
-// immediately.
+// This file moves a job off the TaskManagers that are drained (emptied of all jobs) or blocked
+// (excluded after failures). If all regions run, the move works like a rescale to the same
+// parallelism: the job takes a checkpoint first, so that few records are processed twice. If a
+// region is not running, the job can't complete a checkpoint. The job then moves without a
+// checkpoint, unless that could lose state (I53).
 
 const moveReason = "tasks of the job are being moved to another TaskManager"
 

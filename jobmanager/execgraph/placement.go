@@ -25,10 +25,13 @@ func (g *Graph) stateBytes() []uint64 {
 	return g.cfg.StateBytes()
 }
 
-// affinities returns how much of the state of each subtask index of target is on each TaskManager.
-// The parameter now says where the state is at present, and sizes has the size of each vertex's
-// state. The largest amounts come first. The subtasks of all vertices with one index share a slot,
-// so their amounts are added up, and each vertex is weighted by the size of its state.
+// affinities computes how much of their state the subtasks of the job graph target would find on
+// each TaskManager. The parameter now says where the state is at present, and the parameter sizes
+// has the size of each vertex's state.
+//
+// Subtask i of every vertex runs in slot i, so the amounts of all subtasks with the same index are
+// added up. Each vertex is weighted by the size of its state. In the result, the largest amounts
+// come first.
 func affinities(now Plan, target *job.Graph, sizes []uint64) []affinity {
 	if now.Graph == nil {
 		return nil
@@ -58,13 +61,14 @@ func affinities(now Plan, target *job.Graph, sizes []uint64) []affinity {
 	return all
 }
 
-// arrange assigns slots to the subtask indexes of target. It chooses among the job's slots and
-// those in spare, which were requested in addition for a rescale or a move. Element i of the result
-// is the slot for index i, or the zero Slot if there are too few slots. Any slots that are left
-// over follow at the end.
+// arrange assigns a slot to each subtask index of the job graph target. It chooses among the job's
+// current slots and those in the parameter spare, which were requested in addition for a rescale or
+// a move. Element i of the result is the slot for index i, or the zero Slot if there are too few
+// slots. Any slots that are left over follow at the end.
 //
-// An index prefers the TaskManager that has most of its state, because less must then be
-// downloaded. Its next choices are the TaskManager of a standby copy, its current slot, and any
+// The first choice for an index is the TaskManager that has most of the state of the subtasks with
+// that index, because this keeps the download small. The second choice is a TaskManager that has a
+// standby copy of that state. The third is the current slot of the index, and the last is any
 // remaining slot. A TaskManager that the job should leave is used only if the others have too few
 // slots.
 func (g *Graph) arrange(target *job.Graph, spare []Slot, sizes []uint64) []Slot {
@@ -111,7 +115,8 @@ func (g *Graph) arrange(target *job.Graph, spare []Slot, sizes []uint64) []Slot 
 	return order
 }
 
-// switchTo replaces the graph of a job whose regions are all down, and rearranges its slots.
+// switchTo replaces the job graph with the parameter target, and assigns a slot to each subtask
+// index. All regions must be idle or in back-off.
 func (g *Graph) switchTo(target *job.Graph, spare []Slot, sizes []uint64) {
 	slots := g.arrange(target, spare, sizes)
 	g.proposeCopies(target, slots, sizes)

@@ -13,13 +13,15 @@ import (
 // preload decides what the workers download, and when they have downloaded enough.
 
 const (
-	// maxSpareLosses limits how many times a preload is interrupted because one of the additional
-	// slots of the change, or its worker, is lost. At this limit the job gives up the preload. It then
-	// moves, and downloads its state afterwards.
+	// maxSpareLosses limits how often a preload is interrupted. A rescale or a move preloads state in
+	// additional (spare) slots. The preload is interrupted whenever one of these slots, or its worker,
+	// is lost. After maxSpareLosses interruptions the job gives up the preload. The job then moves
+	// first, and downloads its state afterwards.
 	maxSpareLosses = 3
-	// maxStartWait applies when a job has just been redeployed, and must already leave another
-	// TaskManager. It is how long the graph waits for the job to reach RUNNING before it moves the job
-	// again. Only a running job can preload its state for that move, so the short wait is worthwhile.
+	// maxStartWait limits how long the graph waits for a job to start before it moves the job again. A
+	// job may still be starting after a rescale or a move when one of its TaskManagers is drained. The
+	// job must then move once more. Only a running job can preload its state for that move, so a short
+	// wait for the start is worthwhile.
 	maxStartWait = 5 * time.Second
 )
 
@@ -47,7 +49,8 @@ func (g *Graph) Preloading() (p Plan, ok bool) {
 	return Plan{c.target, c.slots, g.preloadDeadline()}, true
 }
 
-// Changing reports whether a rescale, a move or a hand-over is in progress.
+// Changing reports whether the job is being rescaled, is moving to other TaskManagers, or is
+// preparing to hand its state over to its successor in an upgrade.
 func (g *Graph) Changing() bool { return g.change.phase != rescaleNone && !g.state.Terminal() }
 
 // HandsOver reports whether the job is preparing or holding slots for the job that succeeds it in
@@ -63,17 +66,18 @@ func (g *Graph) Moving() bool {
 // StartDuration returns the time from the last deployment of a region until all its subtasks ran.
 func (g *Graph) StartDuration() time.Duration { return g.startDuration }
 
-// planSlots computes in which slot each subtask of the change's target graph would run, given the
-// slots that the job has at present. It stores the result in rescaling.slots.
+// planSlots computes the slot in which each subtask will run after the rescale, move or upgrade
+// that is in progress. It chooses among the job's current slots and the additional (spare) ones,
+// and stores the result in rescaling.slots.
 func (s *step) planSlots() {
 	c := &s.change
 	c.slots = s.arrange(c.target, c.spare, c.sizes)[:c.target.Slots()]
 }
 
-// preloadDeadline returns the time by which the change in progress must be complete. The change has
-// its own deadline, and so has each TaskManager that waits for the job to leave it. The result is
-// the earliest of these deadlines. A zero deadline allows no preload, so the result is zero if any
-// deadline is zero.
+// preloadDeadline returns the time by which the rescale, move or upgrade in progress must be
+// complete. That operation has its own deadline. In addition, each TaskManager that waits for the
+// job to move away has a deadline (SlotsGranted.LeaveBy). The result is the earliest of all these
+// deadlines. A zero deadline allows no preload, so the result is zero if any deadline is zero.
 func (g *Graph) preloadDeadline() time.Time {
 	deadline := g.change.deadline
 	if len(g.leave) == 0 {
@@ -92,7 +96,8 @@ func (g *Graph) preloadDeadline() time.Time {
 	return deadline
 }
 
-// beginPreload is called when the slots and workers of a change are ready.
+// beginPreload starts the preload once the slots and workers for a rescale, a move or an upgrade
+// are ready. If a preload is not possible, the operation continues without one.
 func (s *step) beginPreload() {
 	c := &s.change
 	s.planSlots()
@@ -108,7 +113,13 @@ func (s *step) beginPreload() {
 // deadline has not passed.
 func (s *step) mayPreload() bool { return s.allRunning() && s.now.Before(s.preloadDeadline()) }
 
-// supervisePreload ends or interrupts the preload if the cluster or the job has changed.
+// supervisePreload checks whether the preload can continue. The preload ends early if the job can't
+// wait any longer. If a slot must be replaced or added, the preload is interrupted until that slot
+// and its worker are ready. A move that is no longer needed is abandoned.
+//
+// One of the additional slots may be on a TaskManager that the job must leave, while no other
+// TaskManager has room. A rescale that a Rescale event has requested then continues without the
+// rest of the preload. Any other operation is abandoned.
 func (s *step) supervisePreload() {
 	c := &s.change
 	s.planSlots()
@@ -138,9 +149,9 @@ func (g *Graph) lacksWorker(slot Slot) bool {
 	return w == nil || !w.Ready
 }
 
-// endPreload stops waiting for downloads, and lets the change continue with as much state as the
-// next hosts have downloaded so far. It emits HandOverReady for a hand-over, and RescaleReady
-// otherwise.
+// endPreload stops waiting for downloads. The rescale, move or upgrade continues with as much state
+// as the hosts of the next deployment have downloaded so far. endPreload emits HandOverReady for an
+// upgrade, and RescaleReady otherwise.
 func (s *step) endPreload() {
 	c := &s.change
 	if c.handOver {
@@ -166,10 +177,13 @@ func (s *step) abandonChange() {
 	s.releaseWorkers()
 }
 
-// awaitsStartUntil applies to a job that is being redeployed and must leave a TaskManager again. It
-// returns the time until which the graph waits for the job to run, so that the next move can
-// preload the state. It returns zero if the graph should not wait, because a TaskManager's deadline
-// leaves no time for a preload.
+// awaitsStartUntil returns the time until which the graph postpones a move, so that the job can
+// finish starting. A job may still be starting after a rescale or a move when one of its
+// TaskManagers is drained. The job must then move once more, and only a running job can preload its
+// state for that move.
+//
+// The result is zero if the job is not in that situation, or can't preload. It is also zero if a
+// TaskManager's deadline leaves no time for a preload.
 func (s *step) awaitsStartUntil() time.Time {
 	if !s.cfg.CanPreload || s.change.phase != rescaleDeploying || len(s.leave) == 0 {
 		return time.Time{}
@@ -203,8 +217,9 @@ func (s *step) prepareHandOver(e PrepareHandOver) {
 	}
 }
 
-// superviseHandOver releases the slots that are reserved for the job's successor if the job itself
-// has to restart or to move, because it may need those slots.
+// superviseHandOver is called while the job holds slots for its successor in an upgrade. If the job
+// has to restart or to move in that time, the job may need those slots itself. superviseHandOver
+// then releases them.
 func (s *step) superviseHandOver() {
 	if !s.allRunning() || len(s.toLeave(s.slots)) > s.change.leaving {
 		s.abandonChange()

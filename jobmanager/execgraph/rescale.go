@@ -20,7 +20,10 @@ import (
 //	      (all RUNNING: Rescaled)
 //
 // To keep the downtime short, the job keeps running while slots and workers are prepared, while the
-// workers preload their state (preload.go), and until the JobMaster has taken a checkpoint.
+// workers preload their state (preload.go), and until the JobMaster has taken a checkpoint. A move
+// to other TaskManagers has the same phases. A hand-over prepares slots for the job's successor in
+// an upgrade, and begins with the same phases too. After the preload, a hand-over enters
+// rescaleReserved. In that phase the job holds the slots for its successor.
 type rescalePhase uint8
 
 const (
@@ -35,7 +38,8 @@ const (
 
 var rescalePhaseNames = [...]string{"none", "preparing", "preloading", "reserved", "ready", "stopping", "deploying"}
 
-// String returns the name of the phase in test transcripts.
+// String returns the name of the phase. The tests print this name in their expected output (see
+// testdata).
 func (p rescalePhase) String() string { return rescalePhaseNames[p] }
 
 // rescaling is the state of the change in progress. A change is a rescale, a move to other
@@ -49,15 +53,17 @@ type rescaling struct {
 	fewer  bool       // accept fewer slots than the target needs
 	since  time.Time  // when the preparation began; in rescaleDeploying, when that phase began
 	spare  []Slot     // slots requested in addition to the current ones
-	// retryAt is set when a worker has failed to start during the preparation. It is the earliest time
-	// at which another worker may be started in a spare slot.
+	// retryAt delays the next try after a worker has failed to start during the preparation. It is the
+	// earliest time at which another worker may be started in a spare slot. It is zero if no worker
+	// has failed.
 	retryAt time.Time
 	// keepsOldSlots is true while the job still holds the slots and workers of its previous
 	// parallelism.
 	keepsOldSlots bool
 
-	// sizes is the result of Config.StateBytes when the change began. It is not updated, because the
-	// placement would then change while state is being downloaded for it.
+	// sizes has the size of each vertex's state (Config.StateBytes) at the time when the change began.
+	// The sizes determine in which slot each subtask is placed. If they were updated, a subtask could
+	// be assigned to another slot while its state is already being downloaded.
 	sizes       []uint64
 	slots       []Slot    // during the preload: the slots in which the target will run
 	deadline    time.Time // when the change should be complete; zero means no preload
@@ -247,12 +253,14 @@ func (s *step) rescaleNow() {
 
 func (s *step) stopForRescale() { s.stopPlanned(s.change.reason(s.graph)) }
 
-// stopPlanned abandons the current round and stops all regions, without counting a failure.
+// stopPlanned stops all regions on purpose, without counting a failure. It also abandons any
+// deployment that has not been sent to the workers yet.
 func (s *step) stopPlanned(reason string) {
 	if s.round == roundPersisting {
 		for _, r := range s.roundRegions {
-			// snapshotReady has already counted this restart for the round that is abandoned here. Marking
-			// the region as planned keeps the next round from counting the restart again.
+			// The region was about to be deployed, and that deployment is abandoned here. If it was a
+			// restart, snapshotReady has already counted it. Setting the field planned keeps the region's
+			// next deployment from being counted as a second restart.
 			r.planned = true
 		}
 	}
@@ -273,7 +281,8 @@ func (c rescaling) reason(now *job.Graph) string {
 	return "the job is being rescaled"
 }
 
-// replaceGraph switches to the target graph once all regions are down.
+// replaceGraph switches to the job graph with the new parallelism. It does nothing until all
+// regions have stopped.
 func (s *step) replaceGraph() {
 	if !s.allDown() {
 		return
@@ -284,9 +293,10 @@ func (s *step) replaceGraph() {
 	if s.slotsMissingSince = (time.Time{}); s.missingSlots() {
 		s.slotsMissingSince = s.now
 	}
-	// The old slots are normally released after the deployment. But here slots are missing or
-	// unconfirmed, so the new job graph can't be deployed without another request for slots.
-	// releaseOldSlots sends that request, and so it is called now.
+	// The old slots are normally released after the deployment. But slots may be missing, or a new
+	// leader's slot pool may not have confirmed the job's slots yet. In both cases the new job graph
+	// can't be deployed without another request for slots. releaseOldSlots sends that request, so it
+	// must be called before the deployment.
 	if s.missingSlots() || s.slotsUnconfirmed {
 		s.releaseOldSlots()
 	}
@@ -367,8 +377,8 @@ func (s *step) limitedGraph(n int) *job.Graph {
 }
 
 // maybeGrow scales up a job that runs below its desired parallelism, if more slots are free. A job
-// that is restarting anyway grows immediately. A running job waits until the time that growAt
-// returns.
+// that is restarting anyway grows immediately. A running job grows only after all its subtasks have
+// run for job.ScaleUpAfter (see growAt).
 func (s *step) maybeGrow() {
 	n := min(s.free, s.wanted.Slots())
 	if n <= len(s.slots) || s.missingSlots() || s.round != roundNone || !s.active() {

@@ -138,10 +138,11 @@ func (s *step) schedule() {
 
 // ---- slots and workers ----
 
-// slotsGranted fills the job's missing slots from the response to the current request. After a
-// takeover, the new leader's slot pool may have given some of the job's previous slots to another
-// job. The first response after a takeover (see slotsUnconfirmed) therefore also overwrites every
-// slot in which no subtask is running.
+// slotsGranted fills the job's missing slots from the response to the latest RequestSlots.
+//
+// After a takeover, the new leader's slot pool may have given some of the job's previous slots to
+// another job. So if a region must restart after the takeover (see slotsUnconfirmed), the first
+// response also overwrites every slot in which no subtask is running.
 func (s *step) slotsGranted(e SlotsGranted) {
 	// The response to an earlier request may name slots on a TaskManager that has been lost since.
 	if e.Number != s.currentRequest {
@@ -159,8 +160,9 @@ func (s *step) slotsGranted(e SlotsGranted) {
 	s.copiesGranted(e)
 	s.free, s.leave, s.leaveBy, s.room = e.Free, e.Leave, e.LeaveBy, e.Room
 	if c := s.change; c.handOver && c.phase == rescalePreparing && slices.Contains(c.spare, Slot{}) {
-		// The pool has not granted all slots for the successor of an upgrade. An upgrade does not wait
-		// for slots, so it stops the job without this preparation.
+		// The job has requested additional slots in which the state can be preloaded for its successor in
+		// an upgrade. The pool has not granted all of them. An upgrade does not wait for slots, so the
+		// preload is abandoned, and the upgrade continues without it.
 		s.abandonChange()
 	}
 }
@@ -283,7 +285,7 @@ func (s *step) advance() {
 		return
 	}
 	// Deploy one region at a time, so that each gets its own incarnation number. Workers identify a
-	// region by that number, so with a shared number, cancelling one region would cancel another
+	// region by that number. If two regions shared a number, cancelling one would cancel the other too
 	// (I32).
 	s.round, s.roundSince, s.roundRegions = roundRestoring, s.now, idle[:1]
 	s.restores++
@@ -357,9 +359,10 @@ func (s *step) maybeShrink() {
 	s.releaseWorkers()
 }
 
-// snapshotReady continues a deployment round: it assigns the next incarnation and attempt, and asks
-// for the deployment to be persisted. The numbers are used up even if the round is abandoned,
-// because the write may be applied all the same.
+// snapshotReady performs the second step of a region's deployment, after the snapshot to restore
+// has been chosen. It assigns the next incarnation and attempt numbers, and asks for the deployment
+// to be persisted. If the deployment is abandoned later, the write to the HA store may still be
+// applied. The numbers are therefore never used again.
 func (s *step) snapshotReady(e SnapshotReady) {
 	if s.round != roundRestoring || e.Number != s.restores {
 		return

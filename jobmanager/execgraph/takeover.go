@@ -38,8 +38,9 @@ type takeover struct {
 	// may already prove that a region must restart. So from then on maybeFinishTakeover evaluates the
 	// regions after every event, without waiting for all TaskManagers to register.
 	differs bool
-	// copiesBy is when the takeover stops waiting for reports of standby copies; see
-	// awaitsCopyReports. It is zero until that wait begins.
+	// copiesBy is when the takeover stops waiting for TaskManagers to report their standby copies. The
+	// takeover waits for these reports so that the subtasks of a lost host can restart where their
+	// copies are (see awaitsCopyReports). copiesBy is zero until that wait begins.
 	copiesBy time.Time
 }
 
@@ -235,7 +236,8 @@ func (s *step) evaluateRegion(r Region) (f regionOutcome, open bool) {
 		}
 	}
 	if !failed && len(broken) > 0 {
-		// If no lost worker explains the broken connection, the network is the cause.
+		// No failures other than broken connections were reported. If the worker at the other end of the
+		// first connection was lost, that loss is the cause. Otherwise the network is the cause.
 		if f.reason, failed = s.takeover.lostPeer(r, broken[0]), true; f.reason == "" {
 			blame, f.reason, broken = broken[0], broken[0].Failure, broken[1:]
 		}
@@ -271,18 +273,20 @@ func (s *step) evaluateRegion(r Region) (f regionOutcome, open bool) {
 			reported := s.takeover.toExecution(x)
 			f.failure.Others = append(f.failure.Others, s.failureOf(&reported, x, x.Failure))
 		}
-		// If subtasks are missing, treat the failure as a lost process, even if another subtask has
-		// reported an error. When a worker dies together with the leader's host, the first report
-		// is such an error, from a subtask that lost its connection to that worker.
+		// A worker may die together with the leader's host. Nobody then reports the worker's subtasks,
+		// and the first report is an error from a subtask that has lost its connection to that worker. So
+		// if some subtasks have not been reported, treat the failure as a lost process, even if another
+		// subtask has reported an error.
 		f.lost = f.failure.Subtask == nil || len(missing) > 0
 	}
 	return f, open
 }
 
-// lostPeer looks for the cause of the failure of x, a subtask whose connection to another worker
-// broke. If that worker is on none of the region's registered TaskManagers, and some TaskManagers
-// of the region have not registered, the worker was lost on one of the latter. lostPeer then
-// returns a message that names them. Otherwise it returns "".
+// lostPeer looks for the cause of a broken data connection. The status x is from the subtask that
+// has lost its connection to another worker, the peer. If a registered TaskManager of the region r
+// has the peer, the peer is alive, and the result is "". Otherwise the peer was lost on a
+// TaskManager of r that has not registered. The result is then a message that names the
+// unregistered TaskManagers, or "" if all have registered.
 func (t *takeover) lostPeer(r Region, x Status) string {
 	peer, absent := x.Peer, map[string]bool{}
 	for _, id := range r.Subtasks {
@@ -317,9 +321,12 @@ func joinNames(names []string) string {
 }
 
 // findReported looks up what the TaskManagers have reported about a subtask's persisted execution,
-// and returns that status as x. If the subtask's region cannot be adopted, reason says why, and
-// failure says whether this counts as a failure of the job. If reason is empty but x is nil or
-// still starting, the caller must wait: a later report may show that the subtask runs.
+// and returns that status as x. If the reports show that the subtask's region cannot be adopted,
+// the result reason says why. The result failure then says whether the region's restart counts as a
+// failure of the job.
+//
+// An empty reason does not always mean that the subtask runs. If x is nil, or shows that the
+// subtask is still starting, the caller must wait for a later report.
 func (s *step) findReported(id job.SubtaskID) (x *Status, reason string, failure bool) {
 	t := s.takeover
 	home := t.taskManagerOf(id)
@@ -460,8 +467,8 @@ func (s *step) resume(regions []regionOutcome) {
 	var adopted []Execution
 	for i, f := range regions {
 		if len(f.executions) > 0 {
-			// HA metadata that an earlier release has written has no attempt count. A region with executions
-			// has been deployed at least once.
+			// The attempt count is 0 if the HA metadata comes from an earlier release, which does not
+			// persist that count. But this region has executions, so it has been deployed at least once.
 			s.regions[i].attempts = max(1, s.regions[i].attempts)
 		}
 		for _, found := range f.executions {
@@ -491,7 +498,8 @@ func (s *step) resume(regions []regionOutcome) {
 	if running > 0 {
 		s.confirm(adopted)
 	}
-	// The slot pool of the new leader starts empty, so the job must ask for the slots that it has.
+	// The new leader's slot pool does not know which slots the job had under the previous leader. The
+	// job must therefore request these slots again.
 	s.requestSlots()
 	s.slotsUnconfirmed = running < len(s.regions)
 	for i, f := range regions {

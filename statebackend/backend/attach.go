@@ -18,11 +18,13 @@ import (
 
 // attachRestored makes the files of the restored runs readable for the cold tier, with as little
 // I/O as possible, because the subtask waits for it:
-//   - A file on the same file system is hard-linked into the list's folder. So is a copy in the
-//     cache, which is then verified in the background.
+//   - A file whose store is on the same file system as the list's folder is hard-linked into that
+//     folder. If the cache has a copy of a file, the copy is hard-linked too, and is then verified
+//     in the background.
 //   - A file in a pack is small, and is copied immediately.
-//   - Any other file is checked by its size and the digest of its tail. Whichever job has written
-//     it, the cold tier reads it in its store until it has been copied in the background.
+//   - For any other file, only the size and the digest of the tail are checked, and the file is
+//     then copied in the background. Until the copy is complete, the cold tier reads the file in
+//     its store, even if that store belongs to another job.
 //   - A run that was written without a cold tier is rewritten as SSTables, unless a preloader has
 //     done that.
 //
@@ -145,8 +147,9 @@ func (l *List) isRemote(base string) bool {
 	return syscall.Stat(folder, &theirs) == nil && syscall.Stat(l.o.Dir, &ours) == nil && theirs.Dev != ours.Dev
 }
 
-// copyRuns links or copies the files of runs to the list's folder, and returns the runs with their
-// local names.
+// copyRuns brings the files of the given runs to the list's folder. It hard-links each file if it
+// can, and otherwise fetches the file. It returns the runs with the names that their files have in
+// that folder. The local file names of runs[i] are derived from name(i).
 func (l *List) copyRuns(ctx context.Context, runs []*entry, name func(i int) string) ([]run.Run, error) {
 	var all []restoredFile
 	copies := make([]run.Run, len(runs))
@@ -182,9 +185,11 @@ func (l *List) setCopy(e *entry, r run.Run) {
 	}
 }
 
-// preferLinks applies to runs that were restored from the snapshot of another job. It makes merges
-// read them from the cold tier's local files, instead of from that job's folder. A snapshot that
-// merges all runs (Snapshot.MakeFull) then succeeds even if that folder has been deleted.
+// preferLinks makes merges read restored runs from the cold tier's local files. It affects only
+// those of the given runs that come from the snapshot of another job and are not pinned. Merges
+// would otherwise read these runs in the other job's folder, which may have been deleted. With the
+// local files, a snapshot that merges all runs (Snapshot.MakeFull) succeeds even after such a
+// deletion.
 func (l *List) preferLinks(runs []*entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -195,8 +200,9 @@ func (l *List) preferLinks(runs []*entry) {
 	}
 }
 
-// coldCopy returns an entry that reads the restored run e from the cold tier's local files, or nil
-// if there are none. The caller holds mu.
+// coldCopy returns an element of type entry that describes the restored run e as it is stored in
+// the cold tier's local files. The result is nil if e is not a restored run, or if the cold tier
+// has no local files for e. The caller holds List.mu.
 func (e *entry) coldCopy() *entry {
 	if e.own || len(e.cold) == 0 || e.run.Inline != nil {
 		return nil

@@ -37,15 +37,16 @@ type Backend struct {
 
 	// hand is the hand of the clock algorithm: the next bundle to evict.
 	hand int
-	// freedNothing counts the consecutive evictions of a bundle that have freed no memory. The clock
-	// algorithm spares an entry that was used recently, and only clears its mark, so one round over
-	// all bundles may free nothing. If a second round frees nothing either, all entries are dirty and
-	// can't be evicted until the pending cut is durable. Advance then no longer reports the eviction
-	// as work that is ready to be done.
+	// freedNothing counts how many bundles in a row have been evicted without freeing any memory. The
+	// clock algorithm spares an entry that was used recently, and only clears the entry's mark. So one
+	// round over all bundles may free nothing. If a second round frees nothing either, all entries are
+	// dirty, and none can be evicted until the cut that is being written is durable. After two such
+	// rounds, Advance therefore stops reporting that it is busy with evictions.
 	freedNothing int
-	// evictedTo is the table's memory in bytes after the last eviction. While it is not 0, Advance
-	// does not refill the table from the cold tier. hasRoom resets it to 0 once memory has shrunk to
-	// less than half of it.
+	// evictedTo is the table's memory in bytes after the last eviction. While evictedTo is not 0,
+	// Advance does not refill the table from the cold tier, so that evicted bundles are not loaded
+	// again immediately. hasRoom resets evictedTo to 0 once the table's memory has fallen below half
+	// of this value.
 	evictedTo int64
 	expiry    expiry
 }
@@ -108,7 +109,9 @@ func (b *Backend) Restore(ctx context.Context, from []statebackend.Restored) err
 		if err := b.list.Read(ctx, b.store.Load); err != nil {
 			return fmt.Errorf("load keyed state: %w", err)
 		}
-		if b.store.ColdTraffic().Evictions > 0 { // some timers did not fit, so the cold tier is needed
+		// If the table has evicted anything during the load, some timers did not fit into memory, so the
+		// cold tier is needed.
+		if b.store.ColdTraffic().Evictions > 0 {
 			if err := b.cold.Open(ctx); err != nil {
 				return err
 			}
@@ -147,14 +150,15 @@ func (b *Backend) FreezeLast(id stream.CheckpointID) (statebackend.Snapshot, err
 // 20 µs.
 const sweepSlice = 8192
 
-// Advance does a small slice of background work, and reports whether more is ready to be done. The
+// Advance does a small amount of background work, and reports whether more is ready to be done. The
 // subtask calls it between batches of records, because only the subtask's goroutine may use the
 // table.
 //
-// Advance copies frozen entries, at most as many as the parameter budget says, and tells the table
-// which cuts have become durable or have failed. Once all frozen entries are copied, it evicts
-// bundles if the table's memory is over its limit, or else loads entries from the cold tier. It
-// also removes expired entries.
+// Advance first copies frozen entries. The parameter budget is the maximum number of entries to
+// copy. Advance then tells the table which cuts have become durable or have failed. Once all frozen
+// entries are copied, it evicts bundles if the table's memory is over its limit. If memory is not
+// over the limit, it loads entries from the cold tier instead. Advance also removes expired
+// entries.
 func (b *Backend) Advance(budget int) (busy bool) {
 	copied := b.store.CopyFrozen(budget)
 	b.cuts.Resolve()
@@ -200,8 +204,9 @@ func (b *Backend) Failed(s statebackend.Snapshot) {
 }
 
 // Spilled reports whether some entries may be only on disk, which is the case once the cold tier
-// has been opened. The first eviction opens it, and so does a restore that is too large to load.
-// Spilled stays true even if all entries are loaded into memory later.
+// has been opened. The first eviction opens the tier. Restore also opens it if the runs are too
+// large to load, or if some timers do not fit into memory. Spilled stays true even if all entries
+// are loaded into memory later.
 func (b *Backend) Spilled() bool { return b.cold != nil && b.cold.IsOpen() }
 
 // StopUploads returns once the backend can create no more objects in the store. The subtask must

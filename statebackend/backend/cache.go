@@ -25,11 +25,14 @@ import (
 type Cache struct {
 	dir       string        // "" if the cache keeps no files
 	downloads chan struct{} // a semaphore for the files that lists copy in the background
-	// pieces is a pool with one buffer for each download request that may be in flight, so it also
-	// limits those requests. A nil element stands for a buffer that is allocated when it is used.
-	pieces    chan []byte
-	preloads  chan struct{} // a semaphore for the large files that preloaders download
-	fewPieces chan []byte   // like pieces, for preloaders in a worker that also runs subtasks
+	// pieces is a pool of buffers for download requests. A request takes one element while it is in
+	// flight, so the size of the pool also limits the number of such requests. An element may be nil,
+	// in which case the request that takes the element allocates the buffer.
+	pieces   chan []byte
+	preloads chan struct{} // a semaphore for the large files that preloaders download
+	// fewPieces is a second pool like pieces, of half the size. Preloaders use it if the worker also
+	// runs subtasks, so that they leave bandwidth to those subtasks.
+	fewPieces chan []byte
 	verifying chan struct{} // a semaphore that lets one list at a time verify files
 
 	prefetches chan struct{} // a semaphore for the prefetch requests of cold tiers; see prefetch.go
@@ -38,16 +41,17 @@ type Cache struct {
 	mu    sync.Mutex
 	own   map[string][]*keptCopy  // the files in dir, by digest
 	found map[string][]cachedCopy // the files in dir and its sibling folders, by digest; nil until listed
-	// newest is the newest checkpoint for which a list has prepared an ack, and completed is the
-	// newest completed checkpoint that was passed to Trim.
+	// The field newest is the highest checkpoint for which a list has prepared an ack. The field
+	// completed is the highest checkpoint that was passed to Trim as completed.
 	newest, completed stream.CheckpointID
-	// dropped counts the files that drop has taken out of the cache. drop renames each file before it
-	// is removed, and uses this number to make the new name unique.
+	// dropped counts the files that Cache.drop has taken out of the cache. That method gives each such
+	// file a temporary name until the file is removed, and puts this number into the name to make it
+	// unique.
 	dropped int
 }
 
-// cachedCopy is a local copy of a file, or of the part of a file that has some key groups; see
-// run.Part.
+// cachedCopy is a local copy of a file. The copy may be partial: it has the blocks of the key
+// groups in the field groups, and may lack the others (see run.Part).
 type cachedCopy struct {
 	path   string
 	groups stream.KeyGroupRange
@@ -60,16 +64,18 @@ type keptCopy struct {
 	digest string
 	refs   int
 	// needed is true while a restore may need the copy. The fields first and last then hold the oldest
-	// and the newest checkpoint whose ack has listed the file. If a restore has used the copy, the
-	// field first is 0.
+	// and the newest checkpoint whose ack has listed the file. When a restore uses the copy,
+	// Cache.restored sets the field first to 0. Trim then treats the copy as a part of the last
+	// completed checkpoint, and keeps it until a checkpoint newer than the field last completes.
 	needed      bool
 	first, last stream.CheckpointID
 }
 
 const (
-	// pieceSize is the size of one download request, and maxPieces is the number of requests in
-	// flight. With a latency of 50 ms and 80 MB/s for each connection, as on S3, a worker downloads
-	// 400 MiB/s with 32 MiB of buffers.
+	// pieceSize is the size of one download request, and maxPieces is the greatest number of such
+	// requests that a worker has in flight. On S3, a request has a latency of 50 ms, and a connection
+	// transfers 80 MB/s. With these constants a worker then downloads 400 MiB/s, and needs 32 MiB of
+	// buffers.
 	pieceSize = 2 << 20
 	maxPieces = 16
 	// maxDownloads is the number of files that the lists of a worker download in the background at the
@@ -80,8 +86,9 @@ const (
 	// keep all requests in flight. With more, each file would arrive later, and an interrupted preload
 	// would lose more unfinished files.
 	maxPreloads = 4
-	// pendingAcks is the number of the newest acks whose files are kept although their checkpoints
-	// have not completed.
+	// pendingAcks limits how many pending checkpoints the cache keeps files for. Trim keeps the files
+	// that the newest pendingAcks acks have listed, even if the checkpoints of those acks have not
+	// completed.
 	pendingAcks = 4
 )
 
@@ -166,8 +173,8 @@ func (c *Cache) Reclaimable() (bytes int64) {
 	return bytes
 }
 
-// add puts x, a copy of a restored file, into the cache. It stays for as long as the files of the
-// newest checkpoint do.
+// add puts x, a copy of a restored file, into the cache. The cache keeps the copy for as long as it
+// keeps the files of the checkpoint that is now the newest.
 func (c *Cache) add(digest []byte, x cachedCopy) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -216,10 +223,10 @@ func (c *Cache) has(k *keptCopy) bool {
 	return slices.Contains(c.own[k.digest], k)
 }
 
-// KeepPreloaded keeps the preloaded files in the cache after their preloaders have released them,
-// as if a restore had used them. It is called before a restore, whose subtasks may have other key
-// groups than any preloader. It is also called before the worker ends, so that the next worker
-// finds the files.
+// KeepPreloaded makes the cache keep the preloaded files even after their preloaders have released
+// them, as if a restore had used the files. The worker calls it before a restore. The restored
+// subtasks may have other key groups than any preloader, and can then find the files only in the
+// cache. The worker also calls it before it ends, so that the next worker finds the files.
 func (c *Cache) KeepPreloaded() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -270,9 +277,10 @@ func (c *Cache) link(digest []byte, x cachedCopy) *keptCopy {
 	return k
 }
 
-// drop takes k out of the cache, and returns a path that the caller passes to removeDropped after
-// unlocking. Removing a large file takes milliseconds, which is too long under the lock. drop
-// renames the file, because a new copy may get its old name before the removal. The caller holds
+// drop takes k out of the cache, but does not remove its file. Removing a large file takes
+// milliseconds, which is too long to hold mu. So drop returns a path, which the caller passes to
+// removeDropped after it has unlocked mu. Until then, a new copy may be added under the name of k.
+// drop therefore renames the file, so that the removal does not hit the new copy. The caller holds
 // mu.
 func (c *Cache) drop(k *keptCopy) string {
 	i := slices.Index(c.own[k.digest], k)
@@ -326,12 +334,14 @@ func sameFile(a, b string) bool {
 	return errA == nil && errB == nil && os.SameFile(x, y)
 }
 
-// Trim removes the files that a restore is unlikely to need. completed is a checkpoint that has
-// just completed, or 0 if a checkpoint was aborted.
+// Trim removes the files that a restore is unlikely to need. After a checkpoint has completed, the
+// caller passes its id as the parameter completed. After a checkpoint was aborted, the caller
+// passes 0.
 //
 // Trim keeps the files of the last completed checkpoint, those of the newest few acks, and those
 // that preloaders refer to. If the disk is nearly full, it keeps only the preloaders' files and
-// those of the newest ack, which take no extra space because the run lists have them too.
+// those of the newest ack. These files take no extra space, because the preloaders and the run
+// lists have hard links to them anyway.
 func (c *Cache) Trim(completed stream.CheckpointID, nearlyFull bool) {
 	var unused []*keptCopy
 	var paths []string

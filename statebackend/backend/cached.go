@@ -43,9 +43,10 @@ func (f *fetch) readCached(p []byte, off int64) (n int, ok bool, err error) {
 	return n, ok, err
 }
 
-// verifyCached verifies the whole cached copy, and returns true if it is intact. The fetch is then
-// finished. If the verification fails, the copy is discarded, unless ctx has ended and may have
-// caused the failure. The function pace wraps the reader of the copy to limit its rate.
+// verifyCached verifies the whole cached copy, and returns true if the copy is intact. The fetch is
+// then finished. If the verification fails, the copy is discarded. However, the copy is kept if ctx
+// has ended, because the end of ctx may be the only cause of the failure. The function pace wraps
+// the reader of the copy to limit its rate.
 func (f *fetch) verifyCached(ctx context.Context, pace func(objstore.Reader) objstore.Reader) (arrived bool) {
 	if !f.cached.Load() {
 		return false
@@ -93,7 +94,8 @@ func (f *fetch) discard(cause error) {
 	}
 }
 
-// discardCopy reports that the copy of file at path is damaged, and removes it from the cache.
+// discardCopy logs that the local copy at path is damaged, and removes that copy from the cache.
+// The parameter file describes the original in the store.
 func (l *List) discardCopy(file run.File, path string, cause error) {
 	l.o.Log.Warn("the local copy of a file of keyed state is damaged; the file is downloaded", "file", file.Name, "cause", cause)
 	l.o.Cache.discard(file.Digest, path)

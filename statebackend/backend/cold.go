@@ -21,12 +21,15 @@ import (
 // Cold is the cold tier: it reads single keys and ranges from the files of the run list. It
 // implements table.ChunkedCold. Only the mailbox goroutine may use it.
 //
-// Cold reads the run list as it was at the last Cuts.Resolve, and not the current run list. The
-// reason is state of the kind list. For such a state, the table may hold only the elements that
-// were appended since the last durable cut, and reads the earlier elements from the cold tier. If
-// the cold tier saw the run of a cut before the table knew that cut to be durable, the cut's
-// elements would appear twice. Because Cold lags behind, the files of a run that leaves the run
-// list stay on the local disk until the next Cuts.Resolve.
+// Cold reads the run list as it was at the last call of Cuts.Resolve, which is the call that tells
+// the table which cuts have become durable. That delay is needed for list states, whose values are
+// lists of elements. For such a value, the table may hold only the elements that were appended
+// since the last durable cut, and it reads the earlier elements from the cold tier. If the cold
+// tier saw the run of a cut before the table knew that cut to be durable, both would have the cut's
+// elements, and a read would return them twice.
+//
+// Because of the delay, Cold may still read a run that has left the run list. The files of that run
+// therefore stay on the local disk until the next Cuts.Resolve.
 type Cold struct {
 	l       *List
 	budget  func() int64 // returns the table's memory budget in bytes, or 0 for no limit
@@ -39,8 +42,10 @@ type Cold struct {
 	buckets [256][]*coldFile
 	shift   int // a bucket is 1<<shift key groups
 
-	indexBytes atomic.Int64 // size of the indexes on the heap: small ones, and those that could not be mapped
-	unmapped   atomic.Bool  // an index could not be mapped
+	// indexBytes is the total size of the indexes that are on the heap instead of in memory-mapped
+	// files. An index stays on the heap if it is small, or if mapping it has failed.
+	indexBytes atomic.Int64
+	unmapped   atomic.Bool // mapping an index has failed, so Cold.mapAgain must try again
 
 	readers    [readers]keyReader
 	found      []found // reused for the results of GetMany
@@ -56,7 +61,8 @@ type Cold struct {
 // Cold returns the list's cold tier.
 func (l *List) Cold() *Cold { return &l.cold }
 
-// IsOpen reports whether Open was called. Until then the tier has no entries.
+// IsOpen reports whether Open has succeeded. Until then the tier reads no runs, and so finds no
+// keys.
 func (c *Cold) IsOpen() bool { return c.open }
 
 // Open attaches the files of all runs (attach.go), so that the tier can read them. It usually reads
@@ -69,8 +75,8 @@ func (c *Cold) Open(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.attachRestored(ctx); err != nil {
-		// The files that were attached before the error may own mapped indexes of a preloader, so they
-		// must be closed.
+		// The files that were attached before the error may have taken over memory-mapped indexes from a
+		// preloader. Those files must be closed, so that their indexes are unmapped.
 		return fmt.Errorf("open the cold tier: %w", errors.Join(err, closeCold(l.mu.entries)))
 	}
 	for (l.o.Range.Size()-1)>>c.shift >= len(c.buckets) {
@@ -85,8 +91,8 @@ func (c *Cold) Open(ctx context.Context) error {
 // Cold.follow.
 func (c *Cold) outdated() bool { return c.open && c.version != c.l.version.Load() }
 
-// follow makes the tier read the list as it is now, and removes the files of runs that have left
-// it. The caller holds List.mu.
+// follow switches the tier to the current run list. It also removes the local files of the runs
+// that have left the list since the previous call. The caller holds List.mu.
 func (c *Cold) follow() {
 	l := c.l
 	var left []*coldFile
@@ -149,8 +155,9 @@ func (c *Cold) cacheLimit() int64 {
 	return max(minCacheBytes, int64(CacheShare*float64(cmp.Or(c.budget(), 1<<50)))) - c.indexBytes.Load()
 }
 
-// index returns the index of f. The first call reads and maps the index, which then stays mapped
-// until f is closed. It may be called concurrently, by the goroutines of GetMany.
+// index returns the index of f. The first call reads the index and moves it into a memory-mapped
+// temporary file, where it stays until f is closed. An index that is small, or that can't be
+// mapped, stays on the heap instead. The goroutines of GetMany may call this method concurrently.
 func (c *Cold) index(f *coldFile) (*run.Index, error) {
 	if x := f.index.Load(); x != nil {
 		return x, nil
@@ -274,9 +281,10 @@ func (c *Cold) beginProbe(r *keyReader, key []byte) []*coldFile {
 	return files
 }
 
-// newest searches files from the newest to the oldest, and returns the first entry that it finds
-// for key. For a long value that is its first chunk. It also returns the files that are older than
-// the one with the entry. beginProbe must have been called for key.
+// newest searches the given files from the newest to the oldest, and returns the first entry that
+// it finds for key. If the value is long enough to be stored in chunks, the entry has only the
+// first chunk. The result named older has the files that precede the file with the entry, so that
+// the caller can continue the search. beginProbe must have been called for key.
 func (c *Cold) newest(r *keyReader, files []*coldFile, key []byte) (e run.Entry, older []*coldFile, ok bool, err error) {
 	group := statebackend.GroupOf(key)
 	for i, f := range slices.Backward(files) {
@@ -345,9 +353,11 @@ const (
 	// read from the operating system's cache, 2 to 5 µs, and a read from a fast disk.
 	slowRead = 40 * time.Microsecond
 	// slowCalls is the number of consecutive slow calls after which GetMany reads in parallel. One
-	// slow call is not enough, because it may have waited for a CPU and not for the disk. On a busy
-	// host, parallel calls can also look slow because they wait for a CPU, and GetMany would then
-	// never return to sequential reads. So one in every probeEvery calls reads sequentially again.
+	// slow call is not enough, because that call may have waited for a CPU and not for the disk.
+	//
+	// While GetMany reads in parallel, one in every probeEvery calls still reads sequentially. On a
+	// busy host, parallel calls can look slow only because they wait for a CPU. If all calls were
+	// parallel, GetMany would never return to sequential reads on such a host.
 	slowCalls  = 3
 	probeEvery = 32
 )
@@ -405,8 +415,10 @@ func (c *Cold) getAll(r *keyReader, keys [][]byte, to []found) (err error) {
 	return nil
 }
 
-// NextTimerIndex implements table.RestoredCold. If a merge replaces runs between two calls, no
-// timer is missed: the merged run has their timers, and its index is returned too.
+// NextTimerIndex implements table.RestoredCold. Each call returns the timer index of a file whose
+// index has not been returned yet. A merge may replace runs between two calls, but no timer is
+// missed because of that. The merged run has the timers of the replaced runs, and later calls
+// return the indexes of its files too.
 func (c *Cold) NextTimerIndex() (x table.TimerIndex, groups stream.KeyGroupRange, ok bool, err error) {
 	for _, e := range c.entries {
 		if i := slices.IndexFunc(e.cold, func(f *coldFile) bool { return !f.timersKnown }); i >= 0 {

@@ -17,11 +17,12 @@ import (
 // file is not opened until its first read, so the size of the file does not affect the duration of
 // a restore.
 //
-// The cold tier reads the file in the list's folder, or in the store until the file has been copied
-// to that folder (copying.go). While the file is read in the store, its run must stay in the list,
-// or the file could disappear (I45). The coordinator deletes the files that no checkpoint lists.
-// And if the file belongs to the snapshot of another job, that snapshot may be deleted once no
-// checkpoint lists any of its files.
+// The cold tier usually reads the file in the list's folder. If a restored file has not been copied
+// to that folder yet (copying.go), the cold tier reads the file in the store instead. During that
+// time the file's run must stay in the list (I45). If the run left the list, later checkpoints
+// would not list the file, and the coordinator would delete it. A file in the snapshot of another
+// job could disappear too, because that snapshot may be deleted once no checkpoint lists any of its
+// files.
 type coldFile struct {
 	groups   stream.KeyGroupRange // the key groups of the file that belong to this subtask
 	index    atomic.Pointer[run.Index]
@@ -66,7 +67,8 @@ func (l *List) coldFiles(r run.Run, path func(n int) string) (files []*coldFile)
 	return files
 }
 
-// localFiles is coldFiles for a run that the list has written.
+// localFiles returns the files of r that have keys of the subtask. The run r must be inline, or its
+// files must already be in the list's folder under their own names.
 func (l *List) localFiles(r run.Run) []*coldFile {
 	return l.coldFiles(r, func(n int) string { return filepath.Join(l.o.Dir, r.Files[n].Base()) })
 }

@@ -19,9 +19,10 @@ type rangeReader struct {
 
 	from, to []byte // the bounds of the range; the cursors refer to these slices
 	limit    []byte // end of the range in the bucket that is being read
-	// next and value hold the key and the value of the entry for which the callback last returned
-	// false. Walk can continue at that entry without a seek. The field next is empty if there is no
-	// such entry.
+	// Scan and Walk pass each entry to a callback, and stop when the callback returns false. The
+	// fields next and value then hold the key and the value of that entry, so that a later Walk can
+	// continue there without a seek. The field next is empty if the last read did not stop in this
+	// way.
 	next, value []byte
 }
 
@@ -64,8 +65,9 @@ func (c *Cold) Walk(from, to []byte, f func(key, value []byte) bool) error {
 	return c.each(r, f)
 }
 
-// seek makes r.merged read from r.from to the end of the range or of its bucket, whichever is
-// first.
+// seek positions r.merged at the key r.from. From there, r.merged reads to the end of the range, or
+// to the end of the bucket that contains r.from if that bucket ends first. seek stores the chosen
+// end in r.limit.
 func (c *Cold) seek(r *rangeReader) error {
 	r.next, r.sources, r.limit = r.next[:0], r.sources[:0], r.to
 	files, groups := c.filesAt(r.from), c.l.o.Range
@@ -95,13 +97,14 @@ func (c *Cold) seek(r *rangeReader) error {
 	return nil
 }
 
-// each calls f with the remaining entries of the range until it returns false.
+// each calls f for every remaining entry in the range of r, and stops early if f returns false.
 func (c *Cold) each(r *rangeReader, f func(key, value []byte) bool) error {
 	r.next = r.next[:0]
 	for {
 		for e, ok := r.merged.Next(); ok; e, ok = r.merged.Next() {
-			// This is the first chunk of a value that is too long for the table to load. So f gets only the
-			// key, and the seek skips the remaining chunks.
+			// If e.Rest is not 0, e is only the first chunk of a value that is too long for the table to
+			// load. In that case f gets the key without a value, and a seek to the next key skips the
+			// remaining chunks.
 			if e.Rest > 0 {
 				e = run.Entry{Key: bytes.Clone(e.Key)}
 				r.from = append(append(r.from[:0], e.Key...), 0)

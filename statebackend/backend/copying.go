@@ -9,18 +9,20 @@ import (
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
-// copying is the background work that finishes the fetches of a list's restored files. It downloads
-// several files at a time, and verifies the copies from the cache one after another. A file has
-// arrived once it is on the local disk and verified, and each run is pinned until all its fetched
-// files have arrived. If a file is damaged in the store, List.Damaged reports that.
+// A copying is the background work that finishes the fetches of a list's restored files. It
+// downloads several files at a time. If a file was found in the cache, the cached copy only has to
+// be verified, which is done for one file after another. A file has arrived once it is on the local
+// disk and verified. Each run is pinned until all its fetched files have arrived. If a file is
+// damaged in the store, List.Damaged reports that.
 type copying struct {
 	l       *List
 	missing chan restoredFile // the queue of downloads; its capacity suffices for all files
 	over    context.Context   // ends when all files have arrived, one is damaged, or the list is closed
 	end     context.CancelFunc
 
-	// mu guards the fields below. A goroutine that needs both mu and fetch.mu must lock fetch.mu
-	// first, because a fetch calls enqueue with its own mutex held when it discards its cached copy.
+	// mu guards the fields below. When a fetch discards its cached copy, the fetch calls enqueue while
+	// it holds fetch.mu, and enqueue locks mu. So a goroutine that needs both mutexes must lock
+	// fetch.mu first.
 	mu        sync.Mutex
 	left      map[*entry]int // files of each run that have not arrived
 	downloads int            // number of files that are queued or are being downloaded
@@ -35,7 +37,9 @@ func (l *List) copyRemote(files []restoredFile) {
 	c := &copying{l: l, missing: make(chan restoredFile, len(files)), left: map[*entry]int{}}
 	c.over, c.end = context.WithCancel(l.life)
 	var arrived, cached []restoredFile
-	for _, f := range slices.Backward(files) { // the newest runs are the smallest; see downloadOrder
+	// The loop begins with the newest runs, because those are the smallest, and small runs should be
+	// downloaded first (see downloadOrder).
+	for _, f := range slices.Backward(files) {
 		f.e.pinned = true
 		c.left[f.e]++
 		f.fetch.remaining = &remainingBytes{total: &l.remaining}
@@ -106,8 +110,9 @@ func (c *copying) downloaded() {
 	}
 }
 
-// verify verifies copies from the cache. It begins with the newest run, because only the runs after
-// the last pinned one can be merged.
+// verify verifies the cached copies of the given files, one after another. The caller passes the
+// files of the newest run first, so that the runs are unpinned from the end of the list. That lets
+// merges begin early, because only the runs after the last pinned run can be merged.
 func (c *copying) verify(files []restoredFile) {
 	for _, f := range files {
 		if c.over.Err() == nil && c.verifyFile(f.fetch) {
@@ -116,10 +121,11 @@ func (c *copying) verify(files []restoredFile) {
 	}
 }
 
-// verifyFile verifies one cached copy, and reports whether it is intact. So that records hardly
-// wait for the disk, the lists of a worker verify one file at a time, at the rate of
-// VerifyInBackground. Once a checkpoint needs the runs to be unpinned (see List.unthrottle), both
-// limits are lifted for the files whose verification has not begun.
+// verifyFile verifies one cached copy, and reports whether the copy is intact. Two limits keep the
+// verification from delaying records that wait for the same disk: the lists of a worker verify only
+// one file at a time, and they read at the low rate of VerifyInBackground. When a checkpoint needs
+// the runs to be unpinned, List.unthrottle lifts both limits. A verification that has already begun
+// keeps its low rate.
 func (c *copying) verifyFile(f *fetch) bool {
 	l := c.l
 	select {
@@ -138,7 +144,9 @@ func (c *copying) verifyFile(f *fetch) bool {
 	}
 }
 
-// arrived notes that f is on the local disk, and verified.
+// arrived records that f is on the local disk and has been verified. If f was the last missing file
+// of its run, the run is unpinned, and merges read its local copy from now on. After the last file
+// of all runs, the copying ends.
 func (c *copying) arrived(f restoredFile) {
 	l, e := c.l, f.e
 	c.mu.Lock()
@@ -171,7 +179,9 @@ func (l *List) copy(f *fetch) error {
 	}
 }
 
-// waitCopied waits until the remote files have been copied. Then all runs may leave the list.
+// waitCopied waits until all fetched files are on the local disk and have been verified. No run is
+// pinned after that, so a merge may replace any run. If a file is damaged, the wait ends early, and
+// waitCopied returns the damage as an error.
 func (l *List) waitCopied(ctx context.Context) error {
 	l.mu.Lock()
 	done := l.mu.copied

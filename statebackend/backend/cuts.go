@@ -18,8 +18,8 @@ type Cuts struct {
 	store  *table.Store
 	list   *List
 	flying []*Snapshot // the snapshots whose result the table has not been told, oldest first
-	// wantFull makes the next cut a full cut, if all entries are in memory. Backend.Repair sets it
-	// when it is called without the id of any run.
+	// wantFull makes the next cut a full cut, provided that all entries are in memory. Backend.Repair
+	// sets it if the request for a repair does not name the damaged runs.
 	wantFull bool
 }
 
@@ -34,7 +34,8 @@ func newCuts(store *table.Store, list *List) *Cuts {
 // being stopped; see Backend.FreezeLast.
 func (c *Cuts) Freeze(id stream.CheckpointID, last bool) (*Snapshot, error) {
 	lost := c.list.lostRuns()
-	repair := c.wantFull || len(lost) > 0 || c.list.Damaged() != nil // a cut with every entry replaces damaged runs
+	// If a run is lost or damaged, a full cut is requested, because a full cut replaces all runs.
+	repair := c.wantFull || len(lost) > 0 || c.list.Damaged() != nil
 	s, err := c.freeze(id, repair || !last && c.list.WantsFull(c.store.Entries()), last)
 	if err == nil {
 		s.lost, c.wantFull = lost, false
@@ -65,9 +66,11 @@ func (c *Cuts) freeze(id stream.CheckpointID, full, last bool) (*Snapshot, error
 }
 
 // Resolve tells the table which cuts have become durable or have failed, oldest first. It also
-// switches the cold tier to the current run list. It reads the phases of the cuts and the run list
-// while it holds List.mu, so that the cold tier has the runs of exactly those cuts that the table
-// knows to be durable (see List.place).
+// switches the cold tier to the current run list.
+//
+// The cold tier must have the runs of exactly those cuts that the table knows to be durable.
+// List.place adds the run of a cut and marks the cut as durable in one step, with List.mu locked.
+// Resolve therefore holds List.mu while it checks the cuts and switches the cold tier.
 func (c *Cuts) Resolve() {
 	cold := &c.list.cold
 	if !cold.outdated() && (len(c.flying) == 0 || c.flying[0].Phase() == Writing) {
@@ -82,7 +85,9 @@ func (c *Cuts) Resolve() {
 		cold.follow()
 	}
 	c.list.mu.Unlock()
-	cold.mapAgain() // the set of files has changed, so the disk may now have room for indexes
+	// The set of files has changed, so the disk may now have room for the temporary files of the
+	// indexes that could not be memory-mapped earlier.
+	cold.mapAgain()
 	for _, s := range c.flying[:n] {
 		if s.Phase() == Durable {
 			c.store.Durable(s.Cut)
@@ -96,9 +101,11 @@ func (c *Cuts) Resolve() {
 
 // Evict writes the dirty entries of some consecutive bundles as an eviction run. The parameter
 // first is the number of the first of these bundles, and the result says how many bundles were
-// covered. The written entries are then clean, and may leave memory. Evict must not be called while
-// Busy is true. The run of the pending cut could then enter the list after the eviction run, and
-// its older values would hide the newer ones (I38).
+// covered. The written entries are then clean, and may leave memory.
+//
+// Evict must not be called while Cuts.Busy is true, that is, while the cut of a snapshot may still
+// be being written. If it were, the run of that cut could enter the list after the eviction run,
+// and the cut's older values would hide the newer values of the eviction run (I38).
 func (c *Cuts) Evict(ctx context.Context, first int) (bundles int, err error) {
 	cut, bundles := c.store.CutBundles(first, evictEntries)
 	if err := c.list.add(ctx, cut); err != nil {
@@ -110,13 +117,14 @@ func (c *Cuts) Evict(ctx context.Context, first int) (bundles int, err error) {
 	return bundles, nil
 }
 
-// evictEntries is the number of dirty entries that an eviction run should have, unless a single
-// bundle has more. Writing them takes about 5 ms. With a run for each bundle, small bundles would
-// cause many tiny files.
+// evictEntries is the number of dirty entries that an eviction run should have. Evict adds whole
+// bundles until the run has that many, so a large bundle can make the run larger. If the values are
+// large, the run ends earlier. Writing evictEntries entries takes about 5 ms. If each bundle were
+// written as a run of its own, small bundles would cause many tiny files.
 const evictEntries = 16 << 10
 
-// Busy reports whether there is a cut of which the table has not yet been told that it is durable
-// or has failed. Resolve tells the table.
+// Busy reports whether the table is still waiting for the result of some cut. The table waits from
+// the freeze until Resolve tells it that the cut is durable or has failed.
 func (c *Cuts) Busy() bool { return len(c.flying) > 0 }
 
 // Evolve passes the schemas of a restored snapshot to the table and to the run list. If the
@@ -133,7 +141,8 @@ func (c *Cuts) Evolve(from []statebackend.Restored) error {
 	return nil
 }
 
-// schemasOf returns the schemas that the old subtasks list.
+// schemasOf returns the schemas that the restored snapshot has recorded for the subtasks in the
+// parameter from.
 func schemasOf(from []statebackend.Restored) (listed []*metapb.Schema) {
 	for _, r := range from {
 		listed = append(listed, r.Schemas...)

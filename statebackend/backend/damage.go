@@ -70,10 +70,11 @@ func (l *List) Damaged() error {
 	return nil
 }
 
-// markUnverified is called if a restore does not read the entries of the restored runs. It marks
-// the runs that earlier attempts of this job have written as unverified, so that the coordinator
-// keeps older checkpoints to fall back to. Runs that come from the snapshot of another job are not
-// marked, because no older checkpoint of this job could replace them.
+// markUnverified sets entry.unverified for the runs that earlier attempts of this job have written.
+// A restore calls it if the restore does not read the entries of those runs. While an ack lists an
+// unverified run, the coordinator keeps older checkpoints to fall back to. Runs that come from the
+// snapshot of another job are not marked, because no older checkpoint of this job could replace
+// them.
 func (l *List) markUnverified() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -86,10 +87,11 @@ func (l *List) markUnverified() {
 // reading a file, which has at most 36 MiB.
 const findDamageTimeout = 30 * time.Second
 
-// FindDamage returns the restored file that has caused err, the failure of the attempt. It reads
-// the file in the checkpoint storage again, because damage to a local copy is no reason to fall
-// back to an older checkpoint. It does not check the runs that this attempt has written: the next
-// attempt restores those, and finds their damage then.
+// FindDamage returns the restored file whose damage has made the attempt fail with err. The attempt
+// may have read a local copy of the file, and damage to a local copy is no reason to fall back to
+// an older checkpoint. So FindDamage reads the file in the checkpoint storage, and reports the file
+// only if it is damaged there. FindDamage does not check the runs that this attempt has written.
+// The next attempt restores those runs, and finds their damage then.
 func (b *Backend) FindDamage(ctx context.Context, err error) (d statebackend.Damage, found bool) {
 	ctx, cancel := context.WithTimeout(ctx, findDamageTimeout)
 	defer cancel()

@@ -15,17 +15,18 @@ import (
 // This file finds the difference between two run lists of one job, so that a preloaded table can
 // follow the job's checkpoints without loading all state again.
 //
-// A list changes in only two ways: a run is appended, or adjacent runs are replaced by one with the
-// same effect. Restarts and rescales keep the order of the runs of each key group. The newest run
-// that two lists have in common for a key group is called the anchor. The runs up to the anchor
-// give the same state in both lists, however they have been merged, so only the runs after the
-// anchor need to be read. Even a large rebase in the running job usually costs nothing here,
-// because a rebase leaves out the newest run, which can then be the anchor.
+// A list changes in only two ways: a run is appended, or adjacent runs are merged into one run that
+// gives the same state. Restarts and rescales keep the order of the runs of each key group. The
+// newest run that two lists have in common for a key group is called the anchor. The runs up to the
+// anchor give the same state in both lists, even if one list has merged some of them. So only the
+// runs after the anchor need to be read. Even a large rebase in the running job usually adds
+// nothing to the difference. A rebase leaves out the newest run, so that run can be the anchor, and
+// the merged runs come before it.
 //
-// In two cases the lists give no difference, and the state must be loaded again. First, there is no
-// anchor if all runs have been replaced, as by a full cut. Second, if a state has a TTL, a merge
-// that includes the oldest run drops expired entries without a tombstone, so the difference would
-// not show their deletion.
+// In two cases the difference can't be computed, and the state must be loaded again. First, there
+// is no anchor if all runs have been replaced, for example by a full cut. Second, if a state has a
+// TTL, a merge that includes the oldest run drops expired entries without writing tombstones. The
+// runs after the anchor would not show that those entries were deleted.
 
 // runID identifies a run wherever its files are stored. The id alone is not enough, because runs of
 // different savepoints may have the same id. So a runID also includes a digest.
@@ -37,7 +38,9 @@ type runID struct {
 func idOf(r run.Run) runID {
 	digest := r.Digest
 	if len(r.Files) > 0 {
-		digest = r.Files[0].Digest // an inline run keeps its digest when it is written to a file
+		// An inline run may later be written to a file. That file gets the digest of the inline run, so
+		// the run has the same runID in both forms.
+		digest = r.Files[0].Digest
 	}
 	return runID{r.ID, string(digest), r.Bytes}
 }
@@ -82,7 +85,7 @@ func deltasBetween(old, now []*entry, expires bool) ([]delta, error) {
 	return all, nil
 }
 
-// runsAt returns the runs in which a key group is visible.
+// runsAt returns those of the runs whose range of key groups (run.Run.Visible) contains g.
 func runsAt(runs []*entry, g stream.KeyGroup) []*entry {
 	return slices.DeleteFunc(slices.Clone(runs), func(e *entry) bool { return !e.run.Visible.Contains(g) })
 }
@@ -98,17 +101,20 @@ func deltaAfterAnchor(old, now []*entry) (d delta, ok bool) {
 	return delta{added: now}, len(old) == 0
 }
 
-// errRolledBack means that the new list lacks a change that the old one has. Undoing that change
-// would need the key's earlier value, which is in the runs before the anchor, and those are not
-// read.
+// errRolledBack means that the new run list lacks a change that the old run list has, and that the
+// preloaded table has already applied. To undo the change, applyDelta would need the key's earlier
+// value. That value is in the older runs that both lists share, which applyDelta does not read.
 var errRolledBack = errors.New("the old job has gone back to an older checkpoint")
 
-// applyDelta updates a preloaded table, the parameter store, by one delta. The source named removed
-// yields the entries of the runs that only the old list has after the anchor, and the table already
-// contains their effects. The source named added yields the entries of the runs that take their
-// place. The running job has usually merged the removed runs into the added ones, so that the added
-// runs have an entry for every key of the removed runs. If they do not, applyDelta returns
-// errRolledBack.
+// applyDelta updates a preloaded table, the parameter store, from an old run list to a new one.
+// Both sources cover only the runs that follow the anchor, which is the newest run that the two
+// lists have in common. The source named removed yields the entries of those runs in the old list,
+// and the table already contains their effects. The source named added yields the entries of those
+// runs in the new list.
+//
+// The running job has usually merged the removed runs into the added runs, so the added runs have
+// an entry for every key of the removed runs. If the added runs lack a change that the removed runs
+// have, applyDelta returns errRolledBack.
 func applyDelta(ctx context.Context, store *table.Store, removed, added run.Source) error {
 	was, more := removed.Next()
 	err := run.Each(ctx, added, func(e run.Entry) error {

@@ -23,8 +23,9 @@
 // # A snapshot
 //
 //  1. At the barrier, the subtask's goroutine freezes a cut (Backend.Freeze). That only swaps
-//     pointers, so records continue immediately. The frozen entries are copied in small slices
-//     (Backend.Advance), and a record that changes such an entry copies its frozen value first.
+//     pointers, so the processing of records continues immediately. Between records, the same
+//     goroutine then copies the frozen entries, a few at a time (Backend.Advance). If a record
+//     changes a frozen entry that has not been copied yet, the table first copies the frozen value.
 //  2. Another goroutine writes the cut as a run on the local disk, and appends it to the run list
 //     (Snapshot.Finish). The cut's entries are now clean. This package calls the snapshot durable
 //     from here on, although it survives the loss of the host only after step 3.
@@ -49,12 +50,13 @@
 // coordinator deletes the old file with that name.
 //
 // Each cut adds a run, and each run slows down reads and restores. A rebase therefore merges runs
-// in the background (rebase.go). It merges only adjacent runs: if it merged runs 1 and 3, no
-// position in the list would let run 2 hide the entries of run 1 and be hidden by those of run 3.
-// If the rebase is late, Finish itself merges the newest runs, which are small, so that an ack
-// lists at most maxOverlap runs for a key (List.mergeNewest). An ack may list more only in the
-// checkpoint with which the job stops (Backend.FreezeLast), and while some runs can't be merged
-// because they are pinned or lost (both are explained below).
+// in the background (rebase.go). It merges only adjacent runs. Run 2 must hide the entries of run
+// 1, and must be hidden by those of run 3, so a merge of only runs 1 and 3 would fit neither before
+// nor after run 2. If the rebase falls behind, Finish itself merges the newest runs, which are
+// small, so that an ack lists at most maxOverlap runs for a key (List.mergeNewest). There are two
+// exceptions to that limit. The ack of the checkpoint with which the job stops may list more runs
+// (Backend.FreezeLast). So may any ack while some runs can't be merged because they are pinned or
+// lost (both are explained below).
 //
 // Each object in the storage costs a request, so the small files that the subtasks of a worker
 // write for a checkpoint are combined into larger objects, called packs (packing.go, packer.go).
@@ -90,18 +92,19 @@
 // While all entries are in memory, runs are written in the plain format, which has no Bloom filters
 // and is faster to write. So a job pays nothing for a cold tier that it does not use. While some
 // entries are only in the cold tier, new runs are SSTables with Bloom filters (List.nextRun). The
-// cold tier reads both formats, but a plain run of a job without a cold tier must be rewritten
-// first (List.rewrite).
+// cold tier reads both formats. However, a job that has no cold tier writes its plain runs with
+// blocks that are too large for reading single keys. Such a run must be rewritten before a cold
+// tier can read it (List.rewrite).
 //
 // # Restoring
 //
 // Backend.Restore puts the restored runs into the list by reference, so that later acks refer to
-// the same objects in the store. It loads their entries into memory, unless there is a cold tier
-// and the runs are too large. In that case it only attaches their files, which makes them readable
-// for the cold tier (attach.go), and a file's entries are read when a record needs them. The
-// subtask then starts quickly whatever the size of its state. The exception is a run that was
-// written without a cold tier: Restore rewrites all of that run before it returns, unless a
-// Preloader has done so.
+// the same objects in the store. If the runs are small, or if there is no cold tier, Restore loads
+// their entries into memory. Otherwise it only attaches their files, which makes the files readable
+// for the cold tier (attach.go). An entry is then read when a record needs it, so the subtask
+// starts quickly whatever the size of its state. Attaching is slow only for a run that was written
+// without a cold tier. Restore rewrites all of such a run before it returns, unless a Preloader has
+// done so.
 //
 // After the files have been attached, Advance loads the timers, the earliest first. It then loads
 // the other entries, while memory is below four fifths of the table's limit.
@@ -129,11 +132,11 @@
 //
 // After a restore, the runs that were not fetched are verified slowly in the background
 // (List.VerifyInBackground). If that verification or a merge finds a damaged run, the coordinator
-// is told, and no further ack lists the run (damage.go). A checkpoint with the damaged run would
-// subsume an older checkpoint that may be intact. If the cold tier has not been opened, all entries
-// are in memory, so the next cut is full and replaces the list. Otherwise the attempt fails, as it
-// does when the cold tier reads a damaged block, and Backend.FindDamage names the file for the
-// coordinator.
+// is told, and no further ack lists the run (damage.go). If a checkpoint with the damaged run
+// completed, it would subsume an older checkpoint that may be intact. If the cold tier has not been
+// opened, all entries are in memory, so the next cut is full and replaces the list. If the cold
+// tier is open, the attempt fails. The attempt also fails if the cold tier itself reads a damaged
+// block. After such a failure, Backend.FindDamage names the damaged file for the coordinator.
 //
 // A run may also be damaged later, in the checkpoint storage. The coordinator finds such damage and
 // requests a repair (repair.go), and the run is then called lost. If all entries are in memory, the
@@ -150,10 +153,11 @@
 // another host, so that the subtask can restart here without a download if that host is lost. The
 // downloads of a Preloader give way to more urgent ones (priority.go).
 //
-// Before the switch of a blue/green upgrade, a Preloader also loads the entries into a table. It
-// updates that table by the difference between successive checkpoints (delta.go). Restore applies
-// the last difference and takes over the table. If the difference can't be computed, Restore loads
-// the state as usual.
+// In a blue/green upgrade, a new job is prepared while the old job still runs. Until the new job
+// takes over, its Preloader also loads the entries into a table. For each further checkpoint, the
+// Preloader computes the difference from the previous checkpoint, and applies that difference to
+// the table (delta.go). Restore applies the last difference and takes over the table. If the
+// difference can't be computed, Restore loads the state as usual.
 //
 // # Goroutines
 //

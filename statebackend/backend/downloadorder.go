@@ -6,12 +6,14 @@ import (
 	"sync"
 )
 
-// downloadOrder makes a list download its files one after another, beginning with the files of the
-// smallest run. Only the first file in the queue may request pieces, which are ranges of pieceSize
-// bytes. While a run is still in the store and has no Bloom filter, each read of a key costs a
-// request for that run. Most runs are small, so this order removes most of those requests early. If
-// all files shared the bandwidth, none would arrive until near the end. The zero value is ready to
-// use.
+// downloadOrder decides which of a list's downloads gets the bandwidth. The files wait in a queue,
+// with the files of the smallest run first. Only the first file in the queue may request pieces,
+// which are ranges of pieceSize bytes. The zero value is ready to use.
+//
+// The order speeds up the reads of the cold tier. While a run is still in the store and has no
+// Bloom filter, reading any key costs one read in the store for that run. Most runs are small, so
+// downloading the small runs first soon ends most of those reads. If all files shared the
+// bandwidth, none would arrive until near the end.
 type downloadOrder struct {
 	mu      sync.Mutex
 	queue   []*fetch      // the fetches with pieces left to request; only the first may request them

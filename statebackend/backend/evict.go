@@ -15,8 +15,9 @@ const defaultLoadLimit = 8 << 20
 // bytes in a run, where prefixes are compressed, takes about 48 bytes in the table.
 const bytesInMemory = 3
 
-// loadsUpFront reports whether Restore loads the entries into memory if the restored runs have the
-// given total size. If not, Restore leaves the entries to the cold tier.
+// loadsUpFront decides how Restore treats restored runs whose total size is the parameter bytes. It
+// returns true if Restore should load their entries into memory, and false if Restore should leave
+// the entries to the cold tier.
 func (b *Backend) loadsUpFront(bytes int64) bool {
 	// The subtasks of a worker share a pool of memory. Only this subtask's guaranteed share of the
 	// pool counts here, because all subtasks load at the same time.
@@ -24,7 +25,9 @@ func (b *Backend) loadsUpFront(bytes int64) bool {
 	return b.cold == nil || bytes <= cmp.Or(b.loadLimit, defaultLoadLimit) && (budget == 0 || bytes*bytesInMemory <= budget)
 }
 
-// overBudget reports whether entries must be evicted.
+// overBudget reports whether entries must be evicted, because the table's memory exceeds its limit
+// (table.Store.Limit). The copies of frozen entries may take as many bytes as the limit without
+// being counted. Only their bytes beyond that are added to the table's memory.
 func (b *Backend) overBudget() bool {
 	limit := b.store.Limit()
 	return b.cold != nil && limit > 0 && b.store.Memory()+max(0, b.store.Copies()-limit) > limit
@@ -46,10 +49,10 @@ func (b *Backend) Full() bool {
 // takes about 90 µs: 250 ns to read each from the cold tier, and 300 ns to put it into the table.
 const loadSlice = 160
 
-// hasRoom reports whether entries that no record has asked for may be loaded from the cold tier.
-// Memory must be well below the limit at which eviction starts. After an eviction, memory must also
-// have shrunk by half. Otherwise the bundle that was just evicted would be loaded and evicted again
-// and again.
+// hasRoom reports whether Advance may refill the table from the cold tier in the background. That
+// requires memory to be well below the limit at which eviction starts. If there has been an
+// eviction, memory must also have shrunk to less than half of what the eviction left. Without these
+// margins, the bundle that was just evicted would be loaded and evicted again and again.
 func (b *Backend) hasRoom() bool {
 	memory, limit := b.store.Memory(), b.store.Limit()
 	if memory < b.evictedTo/2 {

@@ -20,21 +20,24 @@ type expiry struct {
 }
 
 const (
-	// expiryShare is the number of entries checked for each ms that has passed. An entry takes ~250
-	// ns, so the search takes a thirtieth of the time.
+	// expiryShare sets the pace of the search. A slice of work checks expiryShare entries for each
+	// millisecond since the previous slice. Checking an entry takes about 250 ns, so the search uses
+	// about a thirtieth of the mailbox goroutine's time.
 	expiryShare = 128
 	// expiryPause is the minimum time between two slices, in ms. Beginning a slice takes about 20 µs,
 	// so slices should not be tiny.
 	expiryPause = 10
 	// expirySlice is the maximum number of entries in a slice, which then takes about 0.5 ms.
 	expirySlice = 2048
-	// expiryRests sets the pause between two rounds of this search. The table has its own search for
-	// the expired entries in memory, which pauses for table.Store.Rest between its rounds. This search
-	// pauses expiryRests times as long.
+	// expiryRests sets the pause between two rounds of the search in the cold tier. That pause is
+	// expiryRests times table.Store.Rest, which is the pause between two rounds of the table's own
+	// search for expired entries in memory.
 	expiryRests = 2
 )
 
-// expireCold does a slice of the search, if enough time has passed since the last.
+// expireCold continues the search for expired entries in the cold tier by one slice of work. It
+// does nothing if the previous slice ran too recently, or if the search is pausing between two
+// rounds.
 func (b *Backend) expireCold() error {
 	s, x := b.store, &b.expiry
 	now := s.Time()

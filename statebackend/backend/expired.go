@@ -6,14 +6,15 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// expired returns a function that reports whether a merge may drop an entry, because the entry had
-// expired at the time of the last cut. The parameter oldest says that the merge includes the oldest
-// run. If it does not, the result is nil, because dropping an entry could uncover an older value.
-// The result is also nil if no state has a TTL.
+// expired returns a function that reports whether an entry had expired at the time of the last cut.
+// A merge may drop such an entry. The parameter oldest is true if the merge includes the oldest
+// run. If the parameter is false, the result is nil, because dropping an entry could uncover an
+// older value of its key. The result is also nil if no state has a TTL.
 //
-// The entries of list states are never dropped here. A program without a TTL may have appended
-// elements to such a list in a newer run, which the merge does not see. Expired lists are removed
-// by tombstones instead.
+// The function never reports an entry of a list state. The job may have run for a while with a
+// program in which that state had no TTL, and that program may have appended elements to the list.
+// Those elements may be in a newer run, which the merge does not see. Expired lists are removed by
+// tombstones instead.
 func (l *List) expired(oldest bool) func(e run.Entry) bool {
 	if !oldest || l.states == nil {
 		return nil

@@ -14,8 +14,10 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// fetch brings the part of a restored file that a subtask needs to the local disk: from the cache
-// if that has an intact copy (cached.go), and otherwise from the store, in parallel ranges.
+// A fetch brings the part of a restored file that a subtask needs to the local disk. It takes that
+// part from the cache if the cache has an intact copy (cached.go). Otherwise it downloads the part
+// from the store, several byte ranges at a time. The diagram shows the states of a fetch. The
+// states "closed" and "open" say whether the fetch has the file in the store open.
 //
 //	cached ──── verified ─────────────────────────────┐
 //	   │ damaged                                      ▼
@@ -42,8 +44,9 @@ type fetch struct {
 	// false only with mu locked.
 	cached atomic.Bool
 	copy   openFile // the cached copy, opened for reading
-	// remote is the open file in the store, or nil. While it is open, only the tail of the local file
-	// has been verified, and the other blocks must be read from the store.
+	// remote reads the file in the store, and is nil while that file is not open. While remote is not
+	// nil, the download is incomplete. Only the tail of the local file has then been verified, so all
+	// other blocks must be read from the store.
 	remote  objstore.Reader
 	arrived bool
 }
@@ -63,8 +66,9 @@ func (l *List) newFetch(e *entry, c *coldFile, keep func(digest []byte, x cached
 
 func (f *fetch) file() run.File { return f.part.Run.Files[f.part.File] }
 
-// begin makes the file readable: it opens the file in the store and copies its tail. There must be
-// no cached copy.
+// begin lets the cold tier read the file before the file has been downloaded. It opens the file in
+// the store, and copies the file's tail to the local path. It must not be called while the fetch
+// still uses a copy from the cache, because it replaces the file at the local path.
 func (f *fetch) begin(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -148,8 +152,8 @@ func (f *fetch) finishOnce(ctx context.Context) error {
 }
 
 // unpack downloads a file that is stored inside a pack. Such a file is small, so a single request
-// reads it. That request does not count against the worker's limit of parallel requests, where it
-// would wait behind the downloads of large files.
+// reads it. That request does not count against the worker's limit of parallel requests. If it did,
+// it would have to wait behind the downloads of large files.
 func (f *fetch) unpack(ctx context.Context) error {
 	var content bytes.Buffer
 	if err := f.part.Run.CopyFile(ctx, f.part.File, f.store, &content); err != nil {
@@ -168,15 +172,17 @@ func (f *fetch) unpack(ctx context.Context) error {
 	return nil
 }
 
-// arrive notes that path has the verified part. The caller holds mu.
+// arrive records that the needed part of the file is at f.path and has been verified, and tells the
+// cache about this copy. The caller holds mu.
 func (f *fetch) arrive() {
 	f.arrived = true
 	f.keep(f.file().Digest, cachedCopy{f.path, f.groups})
 }
 
-// download copies the bytes between two offsets, with parallel requests. It requests the pieces in
-// reverse order, because the reader of HDFS, whose read-ahead can't be disabled, takes adjacent
-// reads for a scan. It would then request the whole rest of the file.
+// download copies the bytes between two offsets from the store to the local file. It divides them
+// into pieces, and requests several pieces in parallel. It requests the last piece first, because
+// the read-ahead of the HDFS reader can't be disabled. If that reader saw adjacent reads in
+// ascending order, it would assume a scan, and would request the whole rest of the file.
 func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.File, from, to int64) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -201,8 +207,8 @@ func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.F
 				if err != nil {
 					cancel(err)
 				}
-				// The pool has unused elements, so no request is waiting for this buffer. The buffer is freed,
-				// because the next download may be days away.
+				// If the pool has unused elements, no request is waiting for this buffer. In that case the
+				// buffer is left to the garbage collector, because the next download may be days away.
 				if len(pieces) > 0 {
 					buf = nil
 				}
@@ -249,7 +255,8 @@ func (f *fetch) closeRemote() (err error) {
 	return err
 }
 
-// onLocal calls use with the file at path.
+// onLocal opens the local file at f.path with the given flags, passes it to the function use, and
+// closes it.
 func (f *fetch) onLocal(flags int, use func(*os.File) error) error {
 	file, err := os.OpenFile(f.path, flags, 0o644)
 	if err != nil {

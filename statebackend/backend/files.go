@@ -17,16 +17,17 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// folder is the subfolder of the job's checkpoint folder that has the runs.
+// folder is the name of the subfolder in which the runs are stored, inside the job's checkpoint
+// folder.
 const folder = "shared"
 
 // coldBlock is the block size of runs for a cold tier, which reads a block for each key. Smaller
 // blocks showed no gain, and their index takes more memory.
 const coldBlock = 4 << 10
 
-// seekable is the suffix of the ID of a plain run that a cold tier can read without rewriting it.
-// The plain files of such a run have small blocks, and no long keys or values. The suffix is stored
-// in checkpoints as a part of the ID, so it must not change.
+// seekable is a suffix for the IDs of runs. It marks a plain run that a cold tier can read without
+// rewriting it. The files that such a run has in the plain format have small blocks, and no long
+// keys or values. The suffix is stored in checkpoints as a part of the ID, so it must not change.
 const seekable = "s"
 
 // needsRewrite reports whether r was written without a cold tier, and must be rewritten for one.
@@ -35,11 +36,12 @@ func needsRewrite(r run.Run) bool { return r.Plain && !strings.HasSuffix(r.ID, s
 // nextRun returns the options for writing a new run. The parameter inline is a size in bytes. A run
 // of at most that size stays in memory as an inline run, and a larger run goes to the local disk.
 //
-// While all entries are in memory, the run has plain files, because writing SSTables takes twice as
-// long and few of these runs are ever read. The exception is a job with a cold tier that keeps its
-// checkpoints in the JobManager's memory (ListOptions.MemoryLimit). Its run must be a single file,
-// but a plain run for a cold tier begins a second file at its first long key or value. So that job
-// always writes an SSTable.
+// While all entries are in memory, the run is written in the plain format, because writing SSTables
+// takes twice as long and few of these runs are ever read. There is one exception. A job that keeps
+// its checkpoints in the JobManager's memory (ListOptions.MemoryLimit) needs its run to be a single
+// file. With a cold tier, the plain format can't guarantee that, because the writer begins a second
+// file at the first long key or value. So if such a job has a cold tier, it always writes an
+// SSTable.
 func (l *List) nextRun(inline int64) run.Options {
 	o := run.Options{ID: l.name(), Dir: l.o.Dir, FS: l.o.FS, Folder: folder, InlineLimit: int(inline), Attempt: l.o.Attempt, Schemas: l.schemas, Away: objstore.Away(l.o.Store)}
 	o.Plain, o.Timers = true, l.timerStates()
@@ -63,7 +65,8 @@ func (l *List) timerStates() (ids []statebackend.StateID) {
 	return ids
 }
 
-// write writes the run of the entries that encode passes to w.
+// write writes a new run with the options o. The function encode supplies the run's entries, by
+// adding them to the writer that it is given.
 func write(ctx context.Context, o run.Options, encode func(w *run.Writer) error) (*entry, error) {
 	w, err := run.NewWriter(o)
 	if err != nil {
@@ -82,10 +85,11 @@ func write(ctx context.Context, o run.Options, encode func(w *run.Writer) error)
 	return &entry{run: r, local: r.Inline == nil, own: true, stored: r.Inline != nil}, nil
 }
 
-// merge writes the adjacent runs in old as one new run, and returns nil if no entry is left. The
-// parameter oldest is true if the first of these runs is the oldest run of the list. Only then are
-// tombstones and expired entries dropped, because no older run has values that they must hide. If
-// the new run has at most as many bytes as the parameter inline says, it becomes an inline run.
+// merge combines the adjacent runs in the parameter old into one new run, and returns nil if the
+// new run would be empty. The parameter oldest is true if the first of these runs is the oldest run
+// of the list. Tombstones and expired entries are dropped only in that case. If an older run
+// existed, dropping them could uncover that run's values. The parameter inline is a size in bytes,
+// and a new run of at most that size becomes an inline run.
 func (l *List) merge(ctx context.Context, old []*entry, oldest bool, inline int64) (*entry, error) {
 	expired := l.expired(oldest)
 	o := l.nextRun(inline)
@@ -208,10 +212,10 @@ func (l *List) storeFile(ctx context.Context, f run.File) error {
 	return err
 }
 
-// writeOlderInline converts inline runs to runs with a file, because only the newest run of an ack
-// may be inline. It converts each inline run in the slice entries, except for the last element and
-// for restored runs. It replaces the converted runs both in the list and in that slice. The caller
-// holds List.change.
+// writeOlderInline writes inline runs to files, because only the newest run of an ack may be
+// inline. The parameter entries has the runs of the ack, oldest first. Each inline run in it is
+// converted, unless the run is the newest one or was restored. The converted run replaces the
+// inline run both in the run list and in the parameter entries. The caller holds List.change.
 func (l *List) writeOlderInline(entries []*entry) (err error) {
 	for i, e := range entries {
 		if e.run.Inline != nil && i < len(entries)-1 && e.own {
@@ -223,7 +227,8 @@ func (l *List) writeOlderInline(entries []*entry) (err error) {
 	return nil
 }
 
-// writeInline replaces an inline run by a file.
+// writeInline writes the bytes of the inline run e to a local file. It replaces e in the list by a
+// run that has this file, and returns the new run.
 func (l *List) writeInline(e *entry) (*entry, error) {
 	r := e.run
 	f := run.File{

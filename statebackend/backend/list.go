@@ -26,8 +26,9 @@ import (
 type ListOptions struct {
 	// Dir is a folder for local runs that belongs to this subtask attempt alone.
 	Dir string
-	// FS is the file system to which runs are written, or nil for that of the operating system. Links,
-	// copies and the cold tier always use the operating system's.
+	// FS is the file system to which new runs are written, or nil for the operating system's file
+	// system. Hard links, copies of restored files and the cold tier ignore FS, and always use the
+	// operating system's file system.
 	FS run.FS
 	// Store is the job's checkpoint folder.
 	Store objstore.Store
@@ -39,20 +40,20 @@ type ListOptions struct {
 	Subtask  int
 	Range    stream.KeyGroupRange
 	// InlineLimit is the size in bytes up to which a run is sent inside the ack, instead of being
-	// uploaded as a file. 0 means that no run is.
+	// uploaded as a file. 0 means that no run is sent inside the ack.
 	InlineLimit int64
-	// MemoryLimit is the maximum size in bytes of each declared state, for a job that keeps its
-	// checkpoints in the JobManager's memory. It is 0 for all other jobs. With a limit, the whole list
-	// is merged into one run inside the ack, and nothing is written to Store. A larger state fails the
-	// snapshot with ErrTooLarge.
+	// MemoryLimit is not 0 only for a job that keeps its checkpoints in the JobManager's memory. Such
+	// a job merges the whole list into one run inside the ack, and writes nothing to Store.
+	// MemoryLimit is the maximum size in bytes of each declared state. A state that exceeds it fails
+	// the snapshot with ErrTooLarge.
 	MemoryLimit int64
 	// Packer combines the small files of the worker's subtasks. If it is nil, each file is uploaded as
 	// an object of its own.
 	Packer *Packer
 	// Cache has the worker's local copies of files. If it is nil, a restore downloads all files.
 	Cache *Cache
-	// Wake is called, by any goroutine, when Backend.Advance has work again after it has waited for
-	// downloads or for a cut. It must not block, and may be nil.
+	// Wake is called when Backend.Advance has new work, because a download has ended or a cut has
+	// become durable. Any goroutine may call Wake. It must not block, and may be nil.
 	Wake func()
 	// Cold says that the cold tier may be opened later, so runs must be written in a format that it
 	// can read; see nextRun.
@@ -66,8 +67,9 @@ type ListOptions struct {
 
 // List is the run list of one subtask. It writes cuts as runs, uploads them, and merges them.
 type List struct {
-	o       ListOptions
-	schemas []run.Schema // the schemas that new runs list; immutable after Cuts.Evolve
+	o ListOptions
+	// schemas has the schemas that are recorded in each new run. It does not change after Cuts.Evolve.
+	schemas []run.Schema
 	// job is a hash of the location of the job's checkpoint folder, and begins the name of each run.
 	// It is needed because attempts of different jobs may have the same numbers, and a job that was
 	// started from another job's snapshot lists runs of both jobs.
@@ -89,19 +91,22 @@ type List struct {
 	// spilled is true while some entries may be only in the cold tier. New runs are then SSTables with
 	// Bloom filters.
 	spilled atomic.Bool
-	// behind is true while so many runs overlap that merges no longer yield the CPU to other
-	// goroutines; see noteBehind.
+	// behind is true while the merges have fallen behind, that is, while the overlap of the list
+	// exceeds behindOverlap. Merges then stop yielding the CPU to other goroutines; see noteBehind.
 	behind atomic.Bool
 	// downloading is true while the cold tier reads files in a remote store.
 	downloading atomic.Bool
 	remaining   atomic.Int64 // bytes of those remote files that are still to be downloaded
-	// unthrottle closes the channel unthrottled, after which cached copies are verified at full speed.
-	// It is called when a checkpoint has to wait until no run is pinned, and when pinned runs keep a
-	// full cut from replacing the list.
+	// unthrottle closes the channel unthrottled. Restored files that come from the Cache are normally
+	// verified slowly, and their runs stay pinned meanwhile. Once the channel is closed, those files
+	// are verified at full speed. unthrottle is called when a checkpoint has to wait until no run is
+	// pinned. It is also called when a full cut can't replace the list because some runs are pinned.
 	unthrottle  func()
 	unthrottled chan struct{}
 
-	preloader *Preloader // set during Backend.Restore, which takes its indexes and rewritten runs
+	// preloader is set only during Backend.Restore. The restore takes over the indexes that the
+	// preloader has read, and the runs that the preloader has rewritten as SSTables.
+	preloader *Preloader
 	cold      Cold
 	version   atomic.Uint64  // counts the changes of mu.entries
 	removing  sync.WaitGroup // goroutines that remove files which the cold tier has read
@@ -122,9 +127,10 @@ type List struct {
 		sync.Mutex
 		entries []*entry // oldest first
 		counter int      // number of run names that have been assigned
-		// cut points to the last run that belongs to the newest snapshot. That is the run which the
-		// snapshot's cut was written as, or the run into which that run was merged. If the snapshot's cut
-		// was empty, it is the run that was then the newest, or nil if the list was empty.
+		// cut points to the last run of the list that belongs to the newest snapshot. Usually that is the
+		// run with the snapshot's changes, or the result of a later merge of that run. If the snapshot
+		// had no changes, it is the run that was the newest when the snapshot became durable, or nil if
+		// the list was empty.
 		cut *entry
 		// listing is true while the ack of the newest snapshot is being prepared. The runs that follow
 		// mu.cut in the list are then eviction runs with changes from after the barrier, which must stay
@@ -132,11 +138,11 @@ type List struct {
 		listing bool
 		rebase  *rebase  // the rebase that was started last
 		merging *merging // the runs that the rebase is merging, or nil
-		planned int      // length of the list when a rebase was planned last
+		planned int      // length of the list at the last call of startRebase
 		merged  int64    // bytes written by rebases since the last ack
-		// copied is closed when the background copying of restored files has ended, because all files
-		// have arrived, one is damaged, or the list is being closed. It is nil if no file had to be
-		// fetched.
+		// copied is closed when the background fetching of restored files has ended. The fetching ends
+		// when all files are on the local disk and verified, when one file turns out to be damaged, or
+		// when the list is being closed. The channel is nil if no file had to be fetched.
 		copied  chan struct{}
 		uploads uploads
 	}
@@ -144,25 +150,29 @@ type List struct {
 
 // entry is a run of the list.
 type entry struct {
-	run   run.Run // immutable; its FirstAck is ignored in favour of firstAck below
-	base  string  // the location of another job's store that has the run; "" for ListOptions.Store
-	local bool    // the files are in ListOptions.Dir
-	own   bool    // this attempt has written the run; false for a restored run
+	run run.Run // immutable; its FirstAck is ignored in favour of firstAck below
+	// base is the location of the store that has the run, if that store belongs to another job. It is
+	// "" if the run is in ListOptions.Store.
+	base  string
+	local bool // the files are in ListOptions.Dir
+	own   bool // this attempt has written the run; false for a restored run
 	// copy is the verified local copy of a restored run whose store is remote. It is nil until that
 	// copy is in ListOptions.Dir.
 	copy atomic.Pointer[entry]
 
 	// The following fields are guarded by List.mu.
 	//
-	// cold is set once, when the cold tier begins to read the run. From then on the cold tier is
-	// responsible for removing the local files.
+	// The field cold has the run's files as the cold tier reads them. It is set once, when the cold
+	// tier begins to read the run. From then on the cold tier is responsible for removing the local
+	// files.
 	cold     []*coldFile
 	left     bool   // the run has left the list
 	pinned   bool   // the cold tier may read the run in its store, so acks must keep listing it
 	stored   bool   // all files of the run are in the store, or the run is inline
 	firstAck uint64 // the first checkpoint whose ack has listed the run, or 0
-	// unverified is set for a run of an earlier attempt of this job that has been neither loaded nor
-	// verified. The coordinator keeps older checkpoints while an ack lists such a run.
+	// unverified is set for a restored run that an earlier attempt of this job has written, as long as
+	// the run has been neither loaded nor verified. Such a run may be damaged, so the coordinator
+	// keeps older checkpoints while an ack lists it.
 	unverified bool
 	lost       bool // the run is damaged in the store; see Backend.Repair
 
@@ -208,15 +218,17 @@ func jobOf(s objstore.Store) string {
 	return fmt.Sprintf("%x", sum[:6])
 }
 
-// Restore sets the list to the runs that the subtasks of the restored snapshot have listed. It
+// Restore sets the list to the runs that the old subtasks have listed in the restored snapshot. It
 // copies no file, and restricts each run to the key groups that this subtask takes over.
 //
 // After a rescale the runs come from several old lists. Those lists have no keys in common, so
-// their runs may be interleaved in any way that keeps the order within each old list. Only adjacent
-// runs can be merged, and the runs at the end of the list are merged with the next cuts, so Restore
-// puts the large runs first and the small ones last. It gives each run a weight, which is the run's
-// size plus the sizes of the newer runs in its old list, and sorts by descending weight. That keeps
-// the order within each old list.
+// their runs may be interleaved in any way that keeps the order within each old list. Restore puts
+// the large runs first and the small ones last. The reason is that only adjacent runs can be
+// merged, so the runs at the end of the list are the ones that are merged with the next cuts.
+//
+// To get this order, Restore gives each run a weight, which is the run's size plus the sizes of the
+// newer runs in its old list. It then sorts by descending weight. An older run weighs at least as
+// much as a newer run of the same old list, so the order within each old list is kept.
 func (l *List) Restore(from []statebackend.Restored) error {
 	entries, err := restoredRuns(from, l.o.Range)
 	l.mu.Lock()
@@ -271,8 +283,8 @@ func (l *List) name() string {
 	return fmt.Sprintf("%s-%s-%s-%d-%d", l.job, l.o.Attempt, l.o.Operator, l.o.Subtask, l.mu.counter)
 }
 
-// add writes the cut of an eviction to the local disk and appends its run to the list. The next
-// snapshot uploads the run.
+// add writes c, which has the dirty entries of the bundles that are being evicted, to the local
+// disk as an eviction run. It appends that run to the list, and the next snapshot uploads the run.
 func (l *List) add(ctx context.Context, c *table.Cut) error {
 	if c.Len() == 0 {
 		return nil
@@ -287,7 +299,9 @@ func (l *List) add(ctx context.Context, c *table.Cut) error {
 		return fmt.Errorf("write an eviction run: %w", err)
 	}
 	if l.append(e) >= planEvery {
-		l.startRebase() // a job without periodic checkpoints would otherwise never start one
+		// Usually Snapshot.Finish starts the rebases. Without this call, a job that takes no periodic
+		// checkpoints would never start a rebase.
+		l.startRebase()
 	}
 	return nil
 }
@@ -305,14 +319,16 @@ func (l *List) append(e *entry) int {
 	return len(l.mu.entries) - l.mu.planned
 }
 
-// place adds e, the run of the snapshot s, to the run list, and records which run is the last that
-// the ack of s lists. The run e replaces the runs in old, or is appended if old is empty. For an
-// empty cut, e is nil.
+// place adds e, the run of the snapshot s, to the run list. The run e replaces the runs in old, or
+// is appended if old is empty. For an empty cut, e is nil. place also records in mu.cut the last
+// run that the ack of s may list, and makes s durable.
 //
-// The snapshot becomes durable under the same lock. Otherwise Cuts.Resolve could let the cold tier
-// read the new run while the table still counts the run's entries as unwritten, or tell the table
-// that they are written while the cold tier lacks the run. For a list state, a run has only the
-// newly appended elements, so a read would then repeat or miss elements.
+// The run list and the phase of s change together, while mu is held. If they changed separately,
+// Cuts.Resolve could see one change without the other. The cold tier could then have the new run
+// while the table still counts the run's entries as unwritten. Or the table could count them as
+// written while the cold tier lacks the run. That matters for a list state, because a run has only
+// its newly appended elements. A read would repeat elements in the first case, and miss them in the
+// second.
 func (l *List) place(old []*entry, e *entry, s *Snapshot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -330,8 +346,9 @@ func (l *List) place(old []*entry, e *entry, s *Snapshot) {
 	s.resolve(Durable)
 }
 
-// endListing is called when the preparation of an ack has ended, which List.place has begun. From
-// then on a rebase may merge runs from before the ack's cut with runs from after it.
+// endListing records that the ack of the newest snapshot is no longer being prepared. The
+// preparation begins in List.place. While it lasts, a rebase must not merge runs from before the
+// snapshot's barrier with runs from after it. After endListing, a rebase may do so.
 func (l *List) endListing() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -339,8 +356,9 @@ func (l *List) endListing() {
 }
 
 // listed returns the runs for the ack that is being prepared. It leaves out the eviction runs that
-// follow the cut. They have changes from after the barrier, which a restore would apply a second
-// time.
+// follow the cut, because they have changes from after the barrier. If the ack listed them, a job
+// that is restored from this checkpoint would replay the records after the barrier, and so apply
+// those changes a second time.
 func (l *List) listed() []*entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()

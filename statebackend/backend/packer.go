@@ -15,14 +15,14 @@ import (
 )
 
 // Packer combines small files into one object, called a pack, in which the files follow one
-// another. A pack has files that the subtasks of one attempt in one worker have written for the
-// same checkpoint. The runs in an ack have the position and the digests of each file. All lists of
-// a worker share a Packer.
+// another. All lists of a worker share a Packer. The files in a pack come from the subtasks of one
+// worker, and all belong to the same attempt and the same checkpoint. For each packed file, the ack
+// records the file's position in the pack and its digests.
 //
 // If a pack cannot be stored, the snapshots of all subtasks with files in it fail. Those subtasks
 // pass the files to the Packer again with the next checkpoint. Such a failure may leave an object
-// in the store that no ack lists. The coordinator deletes it with the attempt's other unlisted
-// objects, after the attempt has ended.
+// in the store that no ack lists. After the attempt has ended, the coordinator deletes that object
+// together with the attempt's other unlisted objects.
 type Packer struct {
 	// Linger is how long a pack waits for the files of further subtasks. The default is 5 ms. It may
 	// be changed only before the first use.
@@ -48,9 +48,9 @@ type handover struct {
 	size  int64
 
 	done chan struct{} // closed when the pack has been stored, or has failed
-	// places and err are valid once the channel done is closed. If the pack would have only one file,
-	// it is not written. In that case both fields stay empty, and the subtask uploads the file as an
-	// object of its own.
+	// The fields places and err are valid once the channel done is closed. The field places has the
+	// position of each of the files in the pack. A pack that would have only one file is not written.
+	// In that case both fields stay empty, and the subtask uploads the file as an object of its own.
 	places []place
 	err    error
 
@@ -69,19 +69,23 @@ type place struct {
 
 // fullPack is a pack that accepts no more files, whatever its size, and is being uploaded.
 type fullPack struct {
-	name    string
-	parts   []*handover
-	waiting int // guarded by Packer.mu: number of parts whose subtask waits
+	name  string
+	parts []*handover
+	// waiting is the number of subtasks that have files in this pack and still wait for its upload. It
+	// is guarded by Packer.mu.
+	waiting int
 	cancel  context.CancelFunc
 }
 
-// member represents one subtask in the packing of one checkpoint, from the freeze until the subtask
-// has handed over its small files or has left. A nil member, which a list without a Packer has,
-// packs nothing.
+// member represents one subtask while the Packer collects the files for one checkpoint. The subtask
+// becomes a member when it freezes its cut. It stays one until it hands over its small files, or
+// reports by calling leave that it has none. A list without a Packer uses a nil member, which packs
+// nothing.
 type member struct {
-	p    *Packer
-	id   stream.CheckpointID
-	over bool // guarded by p.mu: the subtask has handed over its files, or has left
+	p  *Packer
+	id stream.CheckpointID
+	// over is true once the subtask has called handOver or leave. It is guarded by p.mu.
+	over bool
 }
 
 // join announces that one more subtask may have files for the packs of checkpoint id, so that those
@@ -162,10 +166,10 @@ func (h *handover) wait(ctx context.Context, p *Packer) ([]place, error) {
 	}
 }
 
-// abandon records that the subtask of h has stopped waiting for its pack. If no subtask waits any
-// more, it cancels the upload and waits for its end. A cancelled upload may still create its
-// object. If that happened after the attempt had ended, the coordinator's last search for orphans
-// could miss the object (I13).
+// abandon records that the subtask of h has stopped waiting for its pack. If no other subtask waits
+// for the pack, abandon cancels the upload and waits until the upload has ended. The wait is needed
+// because a cancelled upload may still create its object. If the object appeared after the attempt
+// had ended, the coordinator's last search for orphaned objects could miss it (I13).
 func (p *Packer) abandon(h *handover) {
 	p.mu.Lock()
 	f := h.pack
@@ -182,8 +186,10 @@ func (p *Packer) abandon(h *handover) {
 	}
 }
 
-// write writes a pack of the parts in a goroutine of its own, so that a subtask that stops waiting
-// does not end the upload for the others. The caller holds mu.
+// write combines the files of the given handovers into one pack, and starts to upload it. The
+// upload runs in a goroutine of its own, so that a subtask that stops waiting does not end the
+// upload for the others. If the subtasks that still wait have fewer than two files in all, no pack
+// is written. The caller holds mu.
 func (p *Packer) write(parts []*handover) {
 	f := &fullPack{}
 	files := 0
@@ -253,14 +259,16 @@ func readBack(ctx context.Context, store objstore.Store, name string, size int64
 	return errors.Join(cause, r.Close())
 }
 
-// smallFile is a file that is put into a pack: file n of e.
+// smallFile identifies the file with the number n in the run e. It is mainly used for the small
+// files that go into a pack.
 type smallFile struct {
 	e *entry
 	n int
 }
 
-// small chooses the files that go into a pack, among those files of the given runs that the store
-// does not have. It takes files of at most packedSize bytes, up to a total of handoverSize.
+// small chooses the files of the given runs that go into a pack. It skips the files that the store
+// already has, and those with more than packedSize bytes. The chosen files have at most
+// handoverSize bytes in total.
 func small(entries []*entry) (files []smallFile) {
 	size := int64(0)
 	for _, e := range entries {
@@ -313,18 +321,21 @@ func (l *List) storeAll(ctx context.Context, entries []*entry, m *member, st *st
 	for i, at := range places {
 		packed[i].e.places[packed[i].n] = at
 	}
-	return st.each(entries, nil) // uploads the file if it was alone, and so no pack was written
+	// If the pack would have had only one file, no pack was written. This call then uploads that file
+	// as an object of its own.
+	return st.each(entries, nil)
 }
 
-// packAcks is the number of acks that may list a file in a pack before the file is uploaded again
-// as an object of its own. A subtask whose keys do not change may list a run for ever, and would
-// keep the whole pack alive, with the obsolete files of all other subtasks. With this limit a
-// worker refers to the packs of at most so many checkpoints, plus the restored packs until their
-// runs are merged.
+// packAcks is the number of acks that may list a file in a pack. After that the file is uploaded
+// again as an object of its own. A subtask whose keys do not change may list a run for ever.
+// Without the limit, such a subtask would keep the whole pack in the store, including the obsolete
+// files of all other subtasks. With the limit, the acks of a worker refer to the packs of at most
+// packAcks checkpoints. Restored runs are an exception: they keep referring to their packs until
+// they are merged.
 const packAcks = 16
 
-// unpack finds the files that packAcks acks have listed as a part of a pack, and uploads each of
-// them again as an object of its own. The caller holds List.change.
+// unpack uploads packed files again, each as an object of its own. It does so for each local run
+// that has been listed in as many acks as the limit packAcks allows. The caller holds List.change.
 func (l *List) unpack(ctx context.Context, entries []*entry) error {
 	for _, e := range entries {
 		if e.acks < packAcks || !e.local {

@@ -8,20 +8,21 @@ import (
 
 const (
 	// packedSize is the size up to which a file is put into a pack. Storing an object has a fixed cost
-	// of 1 to 30 ms, for the fsync of a folder or for a request to an object store. In comparison,
-	// writing 256 KiB at 100 MB/s takes 2.5 ms. For larger files the cost of the bytes matters more.
-	// Also, a store on the same file system can hard-link a file that becomes an object of its own,
-	// while a packed file must be copied.
+	// of 1 to 30 ms, for the fsync of a folder or for a request to an object store. A pack saves that
+	// cost, which is large compared with the 2.5 ms that writing 256 KiB takes at 100 MB/s. For a
+	// larger file the saving matters less. Also, a packed file must be copied, while a store on the
+	// same file system can hard-link a file that becomes an object of its own.
 	packedSize = 256 << 10
 	// packSize is the size at which a pack accepts no more files and is written. It limits the memory
 	// for a pack. It also limits the obsolete bytes in the store, because a whole pack stays there for
 	// as long as one of its files is listed.
 	packSize = 8 << 20
-	// handoverSize limits the bytes that one subtask puts into packs at a time. Other files are
-	// stored as objects.
+	// handoverSize limits the bytes that one subtask puts into the pack of one checkpoint. Each of the
+	// subtask's remaining files is stored as an object of its own.
 	handoverSize = packSize / 2
-	// packLinger is how long a pack waits for subtasks that are still writing. It is about the time of
-	// the fsync that a separate object would need, so on balance the wait delays no ack.
+	// packLinger is how long a pack waits for subtasks that are still writing their runs. A file in a
+	// pack saves the fsync that an object of its own would need. That fsync takes about as long as the
+	// wait, so on balance the wait delays no ack.
 	packLinger = 5 * time.Millisecond
 )
 
@@ -29,9 +30,9 @@ const (
 // methods return the packs to be written. Packer adds the lock, the timers and the I/O.
 //
 // A subtask joins a checkpoint when it freezes its state. Later it hands over its small files,
-// which become one part of a pack, or it leaves without files. A pack is closed, which means that
-// it accepts no more parts and is written, in three cases: every subtask that has joined has handed
-// over its files or has left, the pack's first part has waited long enough, or the pack is full.
+// which become one part of a pack, or it leaves without files. A pack is open while it accepts
+// parts. It is then closed and written. That happens when the pack is full, when its first part has
+// waited long enough, or when all subtasks that joined have handed over their files or have left.
 //
 // A pack has only files of one checkpoint. Each subtask with a file in the pack lists the pack in
 // every ack from that checkpoint on, until the subtask drops the file permanently. So once a
@@ -42,7 +43,9 @@ type packing struct {
 }
 
 type openPack struct {
-	absent int         // subtasks that have joined, and neither handed over files nor left
+	// absent is the number of subtasks that the pack still waits for. They have frozen their state for
+	// this checkpoint, but have not yet handed over files or reported that they have none.
+	absent int
 	parts  []*handover // in the order of their arrival
 	size   int64
 	due    time.Time // when the pack is closed at the latest; valid only if it has parts
@@ -76,8 +79,9 @@ func (p *packing) join(id stream.CheckpointID) {
 	p.of(id).absent++
 }
 
-// leave removes a subtask that has joined and has no files. It returns the pack that this closes,
-// if any.
+// leave records that the pack of checkpoint id need not wait for one subtask, which has joined but
+// has no files. If the pack waits for no other subtask, leave closes it and returns its parts,
+// which the caller must write.
 func (p *packing) leave(id stream.CheckpointID) (closed []*handover) {
 	o := p.of(id)
 	o.absent = max(0, o.absent-1)

@@ -24,21 +24,23 @@ import (
 // error.
 
 const (
-	// maxPrefetches is the number of a worker's prefetch requests in flight. At a latency of 50 ms
-	// that allows 2,560 requests a second, about half of S3's initial limit for a prefix. Prefetches
-	// do not share the limit of downloads, so they never wait for a download.
+	// maxPrefetches limits the number of prefetch requests that a worker has in flight. At a latency
+	// of 50 ms that allows 2,560 requests a second, about half of S3's initial limit for a prefix.
+	// Downloads have a separate limit on their requests, so a prefetch never waits for a download.
 	maxPrefetches = 128
 	// maxPrefetchBytes is how much of a key range is prefetched from each file. A request of this size
 	// takes no longer than one for a single block.
 	maxPrefetchBytes = 32 << 10
-	// maxPassed limits the prefetching of one key: it stops after this many files whose Bloom filters
-	// match the key. The newest matching file usually has the key and hides the older ones, so one
-	// file would often be enough. But with eight runs, the first match is a false positive for one key
-	// in fifteen. The read of such a key would then have to wait for a request that was not
+	// maxPassed limits the number of files from which one key is prefetched. Prefetch visits the files
+	// from the newest to the oldest, and stops once the key has passed the Bloom filters of this many
+	// files. The first of those files usually has the key and hides the older ones, so a limit of 1
+	// would often be enough. But with eight runs, the first match is a false positive for one key in
+	// fifteen. If the limit were 1, the read of such a key would have to wait for a block that was not
 	// prefetched.
 	maxPassed = 2
-	// maxPrefetched limits the prefetched bytes of one cold tier, even if the limit of its block cache
-	// is higher. It is about as much as prefetch requests return in three seconds.
+	// maxPrefetched is the upper bound for the prefetched bytes that one cold tier keeps. A cold tier
+	// keeps as many prefetched bytes as its block cache may hold, but never more than this. Prefetch
+	// requests return about this many bytes in three seconds.
 	maxPrefetched = 32 << 20
 )
 
@@ -63,7 +65,9 @@ type prefetched struct {
 	used  list.List  // of *extent, the least recently used first
 	bytes int64      // total size of the extents; only the mailbox goroutine uses it
 
-	reads atomic.Uint64 // counts the reads of blocks that may be in the store
+	// reads counts the block reads in files that have not been downloaded yet, whether or not the
+	// block was prefetched.
+	reads atomic.Uint64
 }
 
 var _ table.RestoredCold = (*Cold)(nil)
@@ -118,9 +122,10 @@ func (c *Cold) PrefetchRange(from, prefix []byte) (arrived bool) {
 	return arrived
 }
 
-// mayBeRemote reports whether a read of f may go to the store. It is false for an unverified cached
-// copy. If such a copy were prefetched and then discarded as damaged, its bad bytes would remain in
-// the extents.
+// mayBeRemote reports whether a read of f may go to the store. Only such files are prefetched. The
+// result is false while f is read from an unverified copy from the Cache. If blocks of that copy
+// were prefetched and the copy were then discarded as damaged, its bad bytes would remain in the
+// extents.
 func (f *coldFile) mayBeRemote() bool {
 	return f.fetch != nil && !f.fetch.cached.Load() && f.local.Load() == nil
 }
@@ -174,8 +179,9 @@ func (e *extent) ended() bool {
 	}
 }
 
-// begin returns a new extent, and requests it in the background as soon as the worker may make
-// another prefetch. The caller holds prefetched.mu.
+// begin returns a new extent for the bytes [from, to) of f, and starts a goroutine that reads them.
+// The goroutine first waits for the semaphore Cache.prefetches, unless extent.expedite ends that
+// wait. The caller holds prefetched.mu.
 func (c *Cold) begin(f *coldFile, from, to int64) *extent {
 	l, p, urgent := c.l, &c.prefetched, make(chan struct{})
 	e := &extent{file: f, from: from, to: to, expedite: sync.OnceFunc(func() { close(urgent) }), done: make(chan struct{})}

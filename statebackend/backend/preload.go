@@ -21,45 +21,52 @@ import (
 
 // PreloaderOptions configures a Preloader.
 type PreloaderOptions struct {
-	// Runs configures the preloader's files. Only its Dir, Store, Cache, Range and Cold are used. Dir
-	// must belong to this preloader alone, and be on the same file system as the backend's folder,
-	// because the files are hard-linked. The backend must use the same Cache to find them.
+	// Runs has the options for the preloader's files. Only the fields Dir, Store, Cache, Range and
+	// Cold are used. Dir must belong to this preloader alone. It must be on the same file system as
+	// the backend's folder, because the restore hard-links the files. The backend must use the same
+	// Cache, or it would not find the files.
 	Runs ListOptions
 	// Declare returns an empty table without a cold tier, in which the subtask's states are declared.
 	// If Declare is nil, the preloader loads only files and no entries.
 	Declare func() (*table.Store, error)
-	// Background makes the preloader's downloads give way to all other transfers of the worker. It
-	// is set for a standby copy, for which nothing waits.
+	// Background makes the preloader's downloads give way to all other transfers of the worker. It is
+	// set for a standby copy, because its subtask keeps running on another host and does not wait for
+	// these downloads.
 	Background bool
 	// Log receives one line at the restore, which says how much of the preloaded state the restore
 	// could use. It also receives warnings about the preloader's files. It may be nil.
 	Log *slog.Logger
 }
 
-// Preloader prepares the restore of one subtask that may start in this worker: because the subtask
-// is moved here, after a rescale or a blue/green upgrade, or after the loss of the subtask's host.
-// Preload fills it from successive checkpoints. A preloader is only a cache, so Backend.Restore
-// restores the same state with it as without it. Any goroutine may call its methods.
+// Preloader prepares the restore of one subtask that may start in this worker. The subtask may
+// start here because it is moved, because of a rescale or a blue/green upgrade, or because its host
+// is lost. The method Preload fills the preloader from successive checkpoints. A preloader only
+// saves time: Backend.Restore restores the same state with or without one. Any goroutine may call
+// its methods.
 //
-// A preloader has local copies of the runs (preloadfiles.go), and their indexes if there is a cold
-// tier. With PreloaderOptions.Declare it also has a table with the entries of the last checkpoint
-// that it was given. For the next checkpoint, it updates that table by reading only the runs in
-// which the two checkpoints differ (delta.go). With a cold tier, it keeps the table only if the
-// state fits into memory.
+// A preloader has local copies of the runs (preloadfiles.go). If the job has a cold tier, the
+// preloader also has the indexes of those copies. If PreloaderOptions.Declare is set, the preloader
+// also has a table with the entries of the last checkpoint that it was given. For the next
+// checkpoint, it updates that table by reading only the runs in which the two checkpoints differ
+// (delta.go). With a cold tier, it keeps the table only if the state fits into memory.
 type Preloader struct {
 	o         PreloaderOptions
-	remaining atomic.Int64 // see Remaining
-	unread    atomic.Int64 // see Unread
+	remaining atomic.Int64 // bytes still to be downloaded; see the method Remaining
+	unread    atomic.Int64 // bytes still to be read for a cold tier; see the method Unread
 	// turn is a semaphore of size one that guards the fields below. It is a channel instead of a
 	// mutex, so that a context can end the wait for it.
 	turn chan struct{}
 
-	list  *List      // an empty list that opens runs; nil once the preloader is closed
+	// list has no runs of its own. The preloader uses only its methods, to fetch, read and rewrite
+	// runs. It is nil once the preloader is closed.
+	list  *List
 	table *preloaded // the preloaded entries, or nil
 	// tooLarge is set once the table has exceeded its budget in a job with a cold tier. From then on
 	// the preloader loads only files.
 	tooLarge bool
-	unmapped bool // an index could not be mapped during this call of Preload
+	// unmapped is set if an index could not be mapped into memory during the current call of Preload.
+	// That call then reads no further indexes.
+	unmapped bool
 	taken    bool // a restore has taken the table
 
 	// The field copies may be changed only while both the semaphore turn and mu are held. A restore
@@ -101,8 +108,9 @@ func (s *Preloader) unlock() { <-s.turn }
 
 func (s *Preloader) filesOnly() bool { return s.o.Declare == nil }
 
-// Prepare does the first step of Preload, which downloads nothing. It links the files that are
-// already on this host, so that Remaining is known afterwards. It also removes the copies of runs
+// Prepare does only the first step of Preload, which downloads nothing. It hard-links the files
+// that are already on this host into the preloader's folder. Afterwards, the method Remaining
+// reports the size of the files that are still missing. Prepare also removes the copies of runs
 // that are no longer needed.
 func (s *Preloader) Prepare(ctx context.Context, from []statebackend.Restored) error {
 	if err := s.lock(ctx); err != nil {
@@ -123,7 +131,9 @@ func (s *Preloader) prepare(from []statebackend.Restored) (runs []*entry, missin
 	}
 	missing = s.findFiles(runs)
 	s.countUnread(runs)
-	var loaded []*entry // the table's runs, which are needed for the difference to the next checkpoint
+	// The runs that the table was loaded from keep their copies too. They are needed to compute the
+	// difference between the table and the new checkpoint.
+	var loaded []*entry
 	if s.table != nil {
 		loaded = s.table.runs
 	}
@@ -131,9 +141,10 @@ func (s *Preloader) prepare(from []statebackend.Restored) (runs []*entry, missin
 	return runs, missing, nil
 }
 
-// Preload loads the state that Backend.Restore would restore from the same runs. budget is the
-// memory for the table in bytes, or 0 for no limit. After an error the preloader may have lost its
-// table. It keeps the files that have arrived, and Preload may be called again.
+// Preload loads the state that Backend.Restore would restore if it were given the same parameter
+// from. The parameter budget is the memory for the table in bytes, or 0 for no limit. After an
+// error the preloader may have lost its table, but it keeps the files that have arrived. Preload
+// may then be called again.
 func (s *Preloader) Preload(ctx context.Context, from []statebackend.Restored, budget int64) error {
 	if err := s.lock(ctx); err != nil {
 		return err
@@ -159,8 +170,9 @@ func (s *Preloader) Preload(ctx context.Context, from []statebackend.Restored, b
 	return err
 }
 
-// load makes the table have the entries of runs. It applies the difference to the table's current
-// runs if it can, and otherwise reads all runs into a new table.
+// load brings the preloaded table to the state that the given runs contain. If there is a table
+// already, load tries to apply only the difference between the runs that the table was loaded from
+// and the given runs. Otherwise, or if that fails, it reads all runs into a new table.
 func (s *Preloader) load(ctx context.Context, runs []*entry, schemas []*metapb.Schema, budget int64) error {
 	if s.table != nil {
 		s.table.store.SetBudget(budget)
@@ -184,10 +196,10 @@ func (s *Preloader) load(ctx context.Context, runs []*entry, schemas []*metapb.S
 	return nil
 }
 
-// catchUp updates the preloaded table from the runs that it was loaded from to the given runs, by
-// applying their difference. It fails if that would read more than limit bytes, unless limit is 0.
-// After an error, or a panic in the program's codecs, the table may be half updated, so the
-// preloader gives up the table in both cases.
+// catchUp brings the preloaded table to the state that the given runs contain. It applies the
+// difference between the runs that the table was loaded from and the given runs. It fails if that
+// would read more than limit bytes. A limit of 0 means no limit. An error, or a panic in the
+// program's codecs, may leave the table half updated, so the preloader then discards the table.
 func (s *Preloader) catchUp(ctx context.Context, runs []*entry, schemas []*metapb.Schema, limit int64) error {
 	t := s.table
 	if s.table = nil; t == nil {
@@ -239,8 +251,8 @@ func (s *Preloader) handOver(ctx context.Context, b *Backend, schemas []*metapb.
 	}
 	defer s.unlock()
 	var limit int64
-	// If more bytes of runs than this have changed, attaching the files to the cold tier is faster
-	// than updating the preloaded table.
+	// With a cold tier, the preloaded table is updated only if the changed runs have at most limit
+	// bytes. If they have more, attaching the files to the cold tier is faster.
 	if b.cold != nil {
 		limit = cmp.Or(b.loadLimit, defaultLoadLimit)
 	}

@@ -14,9 +14,9 @@ import (
 )
 
 // This file manages the files of a Preloader. Each file is in the preloader's folder and is also
-// linked into the Cache, where any restore finds it. A restore takes from the preloader itself only
-// what it would otherwise have to compute: the indexes, and the runs that were rewritten for a cold
-// tier.
+// linked into the Cache. A restore gets the files from the Cache. From the preloader, it takes only
+// two things that it would otherwise have to compute: the indexes, and the runs that were rewritten
+// for a cold tier.
 
 // copyID identifies the local copy of a run. It includes the run's visible key groups
 // (run.Run.Visible), because a copy has only the files of those key groups.
@@ -46,19 +46,21 @@ type fileCopy struct {
 	remaining remainingBytes
 }
 
-// wants reports whether the preloader keeps a local copy of the run e. It copies all runs with
-// files, unless it has a table and no cold tier. In that case the entries are in memory, and it
-// copies only the small runs. The running job may merge and delete those runs at any time, but the
-// preloader must still read them to compute the difference to the next checkpoint (delta.go).
+// wants reports whether the preloader keeps a local copy of the run e. Usually the preloader copies
+// each run that has files. The exception is a preloader that loads a table for a job without a cold
+// tier. That preloader has all entries in memory, so it copies only the small runs. It must read
+// those runs again to compute the difference to the next checkpoint (delta.go), and the running job
+// may merge and delete them at any time.
 func (s *Preloader) wants(e *entry) bool {
 	return e.run.Inline == nil && (s.filesOnly() || s.o.Runs.Cold || e.run.Bytes <= mergeNewestBytes)
 }
 
-// rewrites reports whether a restore would rewrite e.
+// rewrites reports whether a restore would rewrite the run e as SSTables. That is the case if the
+// job has a cold tier and e was written without one.
 func (s *Preloader) rewrites(e *entry) bool { return s.o.Runs.Cold && needsRewrite(e.run) }
 
-// findFiles links those files of runs that are already on this host, and returns the files that
-// must be downloaded or verified.
+// findFiles looks on this host for the files of the given runs, and links those that it finds into
+// the preloader's folder. It returns the files that must still be downloaded or verified.
 func (s *Preloader) findFiles(runs []*entry) (missing []*fileCopy) {
 	for _, e := range runs {
 		if !s.wants(e) {
@@ -127,7 +129,9 @@ func (s *Preloader) stillWhole(f *fileCopy) bool {
 	return err == nil && sameFile(f.path, f.cached.path)
 }
 
-// bring downloads or verifies f. It first waits for the downloads with a higher priority.
+// bring puts a verified copy of the file f into the preloader's folder. It verifies the copy from
+// the Cache if there is one, and downloads the file if there is no intact copy. It first waits for
+// the downloads with a higher priority.
 func (s *Preloader) bring(ctx context.Context, f *fileCopy) error {
 	cache := s.list.o.Cache
 	files, pieces := cache.preloadLimits(s.o.Background)
@@ -148,9 +152,10 @@ func (s *Preloader) bring(ctx context.Context, f *fileCopy) error {
 	}
 	todo.store, todo.pieces, todo.remaining = s.interruptible(todo.store), pieces, &f.remaining
 	if file := todo.file(); s.o.Background && file.PackSize > 0 {
-		// When a store opens an object, it downloads the end of the object. In a pack, those bytes belong
-		// to the last file, and would be downloaded in vain for any other file. So the download is
-		// limited to the size of the last file, or to one byte for the other files.
+		// When a remote store opens an object, it downloads the end of the object in advance. The end of
+		// a pack belongs to the pack's last file, and is useless for reading any other file. So this
+		// advance download is limited to the size of the file if it is the last in its pack, and to one
+		// byte otherwise.
 		tail := int64(1)
 		if file.Offset+file.Size == file.PackSize {
 			tail = file.Size
@@ -159,8 +164,8 @@ func (s *Preloader) bring(ctx context.Context, f *fileCopy) error {
 	}
 	err := todo.finish(ctx)
 	if f.here = err == nil; f.here && large {
-		// The file is synced now, because gigabytes of dirty pages would delay the fsync of each
-		// checkpoint on this host.
+		// A large file is synced as soon as it has arrived. If it were not, gigabytes of dirty pages
+		// could accumulate, and would delay the fsync of each checkpoint on this host.
 		err = todo.onLocal(os.O_WRONLY, (*os.File).Sync)
 	}
 	if err != nil {
@@ -187,7 +192,7 @@ func (s *Preloader) interruptible(open run.Opener) run.Opener {
 		if cache := s.list.o.Cache; s.o.Background {
 			w.turn = func(request func() (int, error)) (int, error) { return cache.inBackground(ctx, request) }
 		}
-		w.stop = context.AfterFunc(ctx, func() { _ = w.close() }) // the later call of w.Close returns the error
+		w.stop = context.AfterFunc(ctx, func() { _ = w.close() }) // w.Close is called later, and returns the error of this close
 		return w, nil
 	}
 }
@@ -234,8 +239,9 @@ func (s *Preloader) nearest(runs []*entry) []*entry {
 	return runs
 }
 
-// prepareCold does for the copies of runs what the cold tier would do before its first reads: it
-// rewrites plain runs, and reads and maps indexes and filters.
+// prepareCold prepares the local copies of the given runs for a cold tier, so that the restore does
+// not have to. If a run was written without a cold tier, prepareCold rewrites it as SSTables. It
+// also reads the indexes and Bloom filters of all files, and maps them into memory.
 func (s *Preloader) prepareCold(ctx context.Context, runs []*entry) error {
 	for _, e := range runs {
 		c := s.copies[copyIDOf(e.run)]
@@ -277,7 +283,8 @@ func (s *Preloader) countUnread(runs []*entry) {
 	s.unread.Store(bytes)
 }
 
-// unread returns the size of the file's tail, unless its index has been read.
+// unread returns the number of bytes that must still be read to get the index of f. That is the
+// size of the file's tail, or 0 if the index has been read.
 func (f *fileCopy) unread() int64 {
 	if f.index.Load() != nil {
 		return 0
@@ -323,10 +330,11 @@ func (s *Preloader) readIndexOf(ctx context.Context, f *fileCopy) error {
 	return nil
 }
 
-// readIndex reads the timer index of f, and reads and maps its block index, unless it has done so
-// before. It closes the file afterwards, because the worker's running subtasks need the file
-// descriptors. If the block index can't be mapped, readIndex drops it instead of keeping it on the
-// heap, because those subtasks need the memory. The restore then reads that index itself.
+// readIndex reads the timer index and the block index of f, and maps the block index into memory.
+// It does nothing if f has its indexes already. It closes the file afterwards, because the worker's
+// running subtasks need the file descriptors. If the block index can't be mapped, readIndex drops
+// the index instead of keeping it on the heap, because those subtasks also need the memory. The
+// restore then reads that index itself.
 func (s *Preloader) readIndex(ctx context.Context, f *coldFile) error {
 	if f.index.Load() != nil || s.unmapped {
 		return nil
@@ -422,10 +430,11 @@ func (l *List) takeIndexes(e *entry) {
 	}
 }
 
-// takeIndex moves the indexes that a preloader has read from its file, the parameter from, to the
-// cold tier's file f. It does so only if both are hard links to the same file. The tail of a file
-// is verified when its index is read. If f were a different copy and got its index from the
-// preloader, the tail of f would never be checked in that way.
+// takeIndex gives the cold tier's file f the indexes that a preloader has already read. The
+// parameter from is the preloader's file, which loses those indexes. takeIndex does nothing unless
+// both files are hard links to the same file. The reason is that reading the index of a file also
+// verifies the file's tail. If f were a different copy and got its index from the preloader, the
+// tail of f would miss that check.
 func (l *List) takeIndex(f, from *coldFile) {
 	if from.index.Load() == nil || !sameFile(f.path, from.path) {
 		return

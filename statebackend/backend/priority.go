@@ -6,26 +6,25 @@ import (
 	"time"
 )
 
-// This file gives priorities to the downloads of a worker. The background downloads of restored
-// files for a cold tier go first, because records wait for them. Next come the preloads for
-// subtasks that are about to move to this worker. Standby copies (PreloaderOptions.Background) come
-// last.
+// This file gives priorities to the downloads of a worker. The restored files of running subtasks
+// with a cold tier go first, because records wait for them. Next come the preloads for subtasks
+// that are about to move to this worker. Standby copies (PreloaderOptions.Background) come last.
 
 const (
 	// yieldPause is the interval at which a waiting download checks whether the more urgent ones have
 	// ended.
 	yieldPause = 100 * time.Millisecond
 	// besideSubtasks is the number of requests that standby copies may have in flight while the
-	// worker's subtasks use the store. It is not 0, because the subtasks of a busy job upload all the
-	// time, and the standby copies would then never catch up.
+	// worker's subtasks use the store. The subtasks of a busy job upload all the time. So if the
+	// number were 0, the standby copies would never catch up.
 	besideSubtasks = 2
 )
 
 // background has the semaphores and buffers for the downloads of standby copies. Other downloads
 // use none of them, so a standby copy that has to wait delays nothing else.
 type background struct {
-	files    chan struct{} // like Cache.preloads
-	pieces   chan []byte   // like Cache.pieces
+	files    chan struct{} // a semaphore for large files, like Cache.preloads
+	pieces   chan []byte   // a pool with one buffer for each request, like Cache.pieces
 	requests chan struct{} // a semaphore for the requests that begin while subtasks use the store
 	uploads  atomic.Int32  // the number of uploads in progress
 }
@@ -43,9 +42,12 @@ func (c *Cache) beginUpload() (end func()) {
 	return func() { c.background.uploads.Add(-1) }
 }
 
-// preloadLimits returns the semaphore for the large files of a preloader, and the buffers for its
-// requests. If the worker also runs subtasks that take checkpoints, the preloader gets a separate
-// pool of half the size, so that it leaves bandwidth to them.
+// preloadLimits returns the two limits on the downloads of a preloader. The result files is a
+// semaphore for large files. The result pieces is a pool with one buffer for each request that may
+// be in flight. A standby copy, for which the parameter background is true, gets the separate
+// limits of standby copies. Other preloaders use the worker's ordinary pool, unless the worker also
+// runs subtasks that take checkpoints. In that case they get a separate pool with half as many
+// buffers, so that they leave bandwidth to those subtasks.
 func (c *Cache) preloadLimits(background bool) (files chan struct{}, pieces chan []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

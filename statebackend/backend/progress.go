@@ -7,9 +7,9 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// remainingBytes counts the bytes of one file that are still to be downloaded. It also keeps the
-// field total up to date, which points to the sum for all files of a list or preloader. Calling
-// subtract on a nil *remainingBytes does nothing.
+// remainingBytes counts the bytes of one file that are still to be downloaded. The field total
+// points to the sum of these counts for all files of a list or preloader, and each change of the
+// count also updates that sum. Calling subtract on a nil *remainingBytes does nothing.
 type remainingBytes struct {
 	total *atomic.Int64
 	bytes atomic.Int64
@@ -52,6 +52,6 @@ func (b *Backend) Remaining() int64 { return b.list.remaining.Load() }
 func (s *Preloader) Remaining() int64 { return s.remaining.Load() }
 
 // Unread returns the number of bytes that the preloader has yet to read from its local copies to
-// prepare them for a cold tier. It reads the index of each file, and the whole of each run that it
-// must rewrite as SSTables.
+// prepare them for a cold tier. The preloader must read the index of each file. If a run has to be
+// rewritten as SSTables, the preloader must read that whole run.
 func (s *Preloader) Unread() int64 { return s.unread.Load() }

@@ -26,18 +26,21 @@ const (
 	// maxOverlap limits the overlap of the runs in an ack, which is the number of runs that a read of
 	// one key may have to search. If more runs overlap, Finish merges some before the ack.
 	//
-	// A rebase starts earlier: when the overlap exceeds rebaseOverlap without counting the newest run.
-	// The rebase can then work until the next cut before maxOverlap is exceeded, so Finish rarely has
-	// to merge. Lower limits cause a little more writing: with 4,096 equal cuts, each entry is
-	// rewritten 5.7 times at a limit of 8, 7.5 times at 6, and 10 times at 5.
+	// rebaseOverlap is smaller than maxOverlap. A rebase starts when the overlap of all runs but the
+	// newest exceeds rebaseOverlap. At that point the list is usually still within maxOverlap, so the
+	// rebase has time until the next cut, and Finish rarely has to merge. Lower limits on the overlap
+	// cause a little more writing: with 4,096 equal cuts, each entry is rewritten 5.7 times at a limit
+	// of 8, 7.5 times at 6, and 10 times at 5.
 	maxOverlap    = 8
 	rebaseOverlap = 6
 )
 
 // plan chooses the adjacent runs entries[from:to] that a rebase merges next. The two results are
-// equal if no merge is needed. The overlap may be well above rebaseOverlap, because the list has
-// grown while its rebase waited for those of other subtasks. In that case plan begins with small
-// runs, which reduces the overlap soonest.
+// equal if no merge is needed.
+//
+// A process runs only one rebase at a time, so a list may keep growing while its rebase waits. If
+// the overlap has grown well above rebaseOverlap, plan chooses small runs first, because merging
+// them reduces the overlap soonest.
 func plan(entries []*entry) (from, to int) {
 	list := runsOf(entries)
 	if list.Overlap() > rebaseOverlap+1 {
@@ -61,15 +64,15 @@ func (l *List) WantsFull(stored int) bool {
 	if len(entries) <= rebaseOverlap || l.Bytes() > fullBytes && !changesDominate(entries, stored) || l.rebasing() {
 		return false
 	}
-	// A rebase leaves out the newest run. After the next cut, it would therefore choose among exactly
-	// the runs that the list has now. The cut should be full if that rebase would include the oldest
-	// run.
+	// Suppose that the next cut is not full. The rebase that follows it would leave out the cut's run,
+	// which is the newest, and so would choose among exactly the runs that the list has now. If that
+	// rebase would include the oldest run, a full cut is taken instead.
 	from, to := runsOf(entries).PlanRebase(rebaseOverlap)
 	return from == 0 && to > 0
 }
 
-// fullBytes is the size of the runs up to which a full cut is always cheap enough. Writing so many
-// bytes takes about 50 ms.
+// fullBytes is the total size of a list's runs up to which a full cut is always cheap enough.
+// Writing this many bytes takes about 50 ms.
 const fullBytes = 16 << 20
 
 // changesDominate reports whether the last cut contained most of the state. The parameter stored is
@@ -88,10 +91,10 @@ func changesDominate(entries []*entry, stored int) bool {
 // CPUs are needed for records.
 var rebaseTurn = make(chan struct{}, 1)
 
-// rebase is a background compaction. It runs in its own goroutine until the overlap is at most
-// rebaseOverlap, without counting the newest run. It usually delays an ack only for the moment in
-// which it replaces runs in the list. An ack waits for a whole merge only if it has to merge or
-// repair the same runs (see mergeNewest and rewriteLost).
+// rebase is a background compaction. It merges runs in its own goroutine until the overlap of all
+// runs but the newest is at most rebaseOverlap. Usually a rebase delays an ack only for the moment
+// in which it replaces runs in the list. Finish waits for a whole merge of the rebase only if
+// Finish has to merge or repair the same runs (see mergeNewest and rewriteLost).
 type rebase struct {
 	done chan struct{}
 }
@@ -118,7 +121,7 @@ func (l *List) rebasing() bool {
 	return l.mu.rebase != nil && !l.mu.rebase.over()
 }
 
-// startRebase starts a rebase, if too many runs overlap and none is running.
+// startRebase starts a rebase if the list needs a merge and has no rebase in progress.
 func (l *List) startRebase() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -183,7 +186,9 @@ func (l *List) rebase(ctx context.Context) error {
 		}
 		e, err := l.merge(ctx, m.old, oldest, 0)
 		switch {
-		case !l.contains(m.old): // a full cut has replaced the runs, so missing files are no error
+		case !l.contains(m.old):
+			// A snapshot has replaced the runs during the merge, for example with a full cut. Their files
+			// may have been removed, so an error of the merge is ignored.
 			err = nil
 		case e != nil && l.o.MemoryLimit == 0:
 			l.uploadMerged(ctx, e)
@@ -207,14 +212,15 @@ func (l *List) uploadMerged(ctx context.Context, e *entry) {
 	e.stored = l.store(ctx, e) == nil
 }
 
-// beginMerging chooses the runs that the rebase merges next, and reserves them, so that no snapshot
-// merges them too. m is nil if nothing needs merging. oldest is true if the oldest run of the list
-// is among them.
+// beginMerging chooses the runs that the rebase merges next. It records them in mu.merging, so that
+// mergeNewest does not merge them too. The result m is nil if nothing needs merging. The result
+// oldest is true if the chosen runs include the oldest run of the list.
 func (l *List) beginMerging() (m *merging, oldest bool, err error) {
 	l.change.Lock()
 	defer l.change.Unlock()
-	// If eviction runs follow an inline run, the next ack would replace that run by a file. It is
-	// replaced now instead, because a run must not change while it is being merged.
+	// Only the last run of an ack may be inline. So if eviction runs follow an inline run, the next
+	// ack would convert the inline run to a file. The rebase may be merging the run at that time, and
+	// a run must not change during a merge. The conversion is therefore done now, before the merge.
 	if err := l.writeOlderInline(l.copyEntries()); err != nil {
 		return nil, false, err
 	}
@@ -238,9 +244,10 @@ func (l *List) beginMerging() (m *merging, oldest bool, err error) {
 // too few other runs are left to merge. That is rare: it happens only if the rebase had to wait for
 // the rebases of other lists during several cuts.
 //
-// Pinned runs, which the cold tier still reads in the checkpoint storage, can't be merged. Neither
-// can lost runs, or the runs before either kind. While there are such runs, the overlap of an ack
-// may reach their overlap plus minNewRuns, even if that exceeds maxOverlap.
+// A pinned or lost run can't be merged, and neither can any run before it in the list. The runs
+// after these unmergeable runs may always have an overlap of minNewRuns among themselves. So the
+// overlap of the ack may reach the overlap of the unmergeable runs plus minNewRuns, even if that
+// sum exceeds maxOverlap.
 func (l *List) mergeNewest(ctx context.Context) (written int64, err error) {
 	for {
 		entries := l.listed()
@@ -256,9 +263,10 @@ func (l *List) mergeNewest(ctx context.Context) (written int64, err error) {
 		young := list[first:]
 		allowed := max(minRuns, maxOverlap-list[:first].Overlap())
 		from, to := young.PlanSmall(allowed, mergeNewestBytes)
-		// If the planned merge begins with a restored run, no rebase has had time to merge that run yet.
-		// The job's output has been waiting for this checkpoint since the restore, so only the necessary
-		// minimum is merged.
+		// A planned merge that begins with a restored run shows that the job was restored recently, and
+		// that no rebase has had time to merge that run. The job's output has been waiting for this
+		// checkpoint since the restore. So the merge is planned again, with only as many runs as the ack
+		// requires.
 		if from < to && !entries[first+from].own {
 			from, to = young.PlanSmall(allowed, 0)
 		}
@@ -301,22 +309,28 @@ func (l *List) tooLongToStop() bool {
 	return list.Overlap() > 2*maxOverlap || len(list) > maxAckRuns
 }
 
-// mergeNewestBytes limits how much mergeNewest merges beyond what the current ack requires. Merging
-// so many bytes takes about 0.2 s, and larger merges are left to the rebase. Without the limit, a
-// restored list with gigabytes in runs of equal size would be merged before an ack.
+// mergeNewestBytes limits the optional work of mergeNewest. mergeNewest always merges as many runs
+// as the current ack requires. It adds older runs to the merge only while the total size stays
+// within this limit. Merging this many bytes takes about 0.2 s, and larger merges are left to the
+// rebase. Without the limit, a restored list with gigabytes in runs of equal size would be merged
+// before an ack.
 const mergeNewestBytes = 32 << 20
 
-// minNewRuns is the overlap that an ack may always have among the runs that follow the pinned or
-// lost runs. It applies even if those runs, which can't be merged, reach maxOverlap by themselves.
+// minNewRuns applies while the list has pinned or lost runs, which can't be merged. The newer runs
+// that follow them may always have this overlap among themselves in an ack. That holds even if the
+// unmergeable runs alone have an overlap of maxOverlap.
 const minNewRuns = 2
 
 // maxAckRuns is the greatest number of runs in an ack, whether or not they overlap.
 const maxAckRuns = 2 * maxRuns
 
 // unmergeable returns the number n of runs at the front of the given slice that a snapshot must not
-// merge now. If a rebase is merging the last of those n runs, the result busy is a channel that is
-// closed when that merge ends. Otherwise busy is nil: the last of those runs is pinned or lost, or
-// n is 0.
+// merge now. These runs extend up to the last run that is pinned, is lost, or is being merged by a
+// rebase.
+//
+// If a rebase is merging runs that come after all pinned and lost runs, the caller can lower n by
+// waiting. The result busy is then a channel that is closed when that merge ends. Otherwise busy is
+// nil.
 func (l *List) unmergeable(entries []*entry) (n int, busy chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -344,8 +358,9 @@ func (l *List) waitFor(ctx context.Context, done chan struct{}) error {
 }
 
 // mergeAll merges the runs of the current ack into one run without tombstones, so that the snapshot
-// refers to no older file (Snapshot.MakeFull). It does nothing if the only run is one that this
-// attempt has written and that no ack has listed. The caller holds List.finish and List.change.
+// refers to no older file (Snapshot.MakeFull). It does nothing if the ack has only one run and that
+// run is new, which means that this attempt has written it and no ack has listed it. The caller
+// holds List.finish and List.change.
 func (l *List) mergeAll(ctx context.Context) (written int64, err error) {
 	old := l.listed()
 	if len(old) == 0 || len(old) == 1 && old[0].own && old[0].firstAck == 0 {
@@ -391,7 +406,8 @@ func (l *List) exchange(m *merging, e *entry, good bool) error {
 	return nil
 }
 
-// contains reports whether old are adjacent runs of the list.
+// contains reports whether all runs in the slice old are still in the list, adjacent and in the
+// same order.
 func (l *List) contains(old []*entry) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -40,14 +40,17 @@ func (l *List) lostRuns() []*entry {
 	return lost
 }
 
-// rewritePause is the time until a run that could not be written again is tried again. Each try may
-// read gigabytes, and delays a checkpoint.
+// rewritePause is how long the list waits after a failed try to write a lost run again, before it
+// makes the next try. The pause is needed because each try may read gigabytes, and delays a
+// checkpoint.
 const rewritePause = 10 * time.Minute
 
 // rewriteLost writes each lost run of the snapshot s again, unless a full cut has replaced that
-// run. If the writing fails, the run stays in the list, and s.unrepaired says why. An incremental
-// snapshot does not fail, because the job would then eventually restart from a checkpoint that
-// lists the damaged file (I53). The caller holds List.finish and List.change.
+// run. The caller holds List.finish and List.change.
+//
+// If a run can't be written again, it stays in the list, and s.unrepaired says why. That is not an
+// error, so an incremental snapshot still succeeds. If such snapshots failed, the job would
+// eventually restart, and would have to restore a checkpoint that lists the damaged file (I53).
 func (l *List) rewriteLost(ctx context.Context, s *Snapshot) (written int64, err error) {
 	for _, e := range s.lost {
 		for busy := l.merges(e); busy != nil; busy = l.merges(e) {
@@ -92,14 +95,14 @@ func (l *List) merges(e *entry) chan struct{} {
 // rewriteLocal writes a new run from the local files of the lost run e, and returns nil if the new
 // run would be empty. The caller holds List.change.
 //
-// If the checkpoint storage is on the same file system, the local files may be hard links to the
-// damaged files in the storage, and then fail their checksums too. If the local files can't be
-// read, rewriteLocal tries the files in the storage, because somebody may have replaced those from
-// a backup meanwhile.
+// The local files may be damaged too. If the checkpoint storage is on the same file system, they
+// may even be hard links to the damaged files. If the local files can't be read, rewriteLocal tries
+// the files in the storage as a last resort, because somebody may have replaced those from a backup
+// meanwhile.
 func (l *List) rewriteLocal(ctx context.Context, e *entry) (*entry, error) {
 	l.mu.Lock()
-	// The merge reads a new entry that is not in the list. So if it finds damage, noteDamage ignores
-	// that, and the attempt does not fail.
+	// The merge is given a copy of e instead of e itself. noteDamage ignores runs that are not in the
+	// list, and the copy is not in the list. So if the merge finds damage, the attempt does not fail.
 	from := &entry{run: e.run, base: e.base, local: e.local}
 	pinned, acked := e.pinned, e.proto()
 	if c := cmp.Or(e.copy.Load(), e.coldCopy()); c != nil {

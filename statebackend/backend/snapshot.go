@@ -32,21 +32,23 @@ const (
 
 // Snapshot is a cut that is being written to the list. It implements statebackend.Snapshot.
 type Snapshot struct {
-	// Immutable after List.Snapshot.
+	// These fields are set before Finish is called. The only later change is that the method resolve
+	// sets prev to nil.
 	ID      stream.CheckpointID
 	Cut     *table.Cut
 	l       *List
 	prev    *Snapshot // the previous snapshot, if that was still being written at the freeze
 	schemas []*metapb.Schema
 	full    bool     // MakeFull was called, so Finish merges all runs into one
-	last    bool     // the snapshot is for a stop; see Backend.FreezeLast
+	last    bool     // for the last checkpoint of a stopping job; see Backend.FreezeLast
 	lost    []*entry // the runs to be written again; see Backend.Repair
 	packing *member  // represents the subtask in the Packer for this checkpoint
 
-	// afterFailed is set by Finish if the previous cut has failed. That matters only for a full cut,
-	// because Finish rejects any other cut in that case. The deletions of the failed cut are in no
-	// run, and this cut has no tombstones for them. So this cut is valid only if it replaces all runs.
-	// If its run were appended to the older runs, the deleted keys would reappear.
+	// afterFailed is set by Finish if the previous cut has failed. Finish then rejects this cut,
+	// unless it is full. A full cut has all current entries, but no tombstones for the keys whose
+	// deletion was in the failed cut. Those deletions are in no run. So the full cut is valid only if
+	// it replaces all runs. If its run were appended to the older runs, the deleted keys would
+	// reappear.
 	afterFailed bool
 	// unverified is set by Finish if the list has restored runs that have been neither loaded nor
 	// verified; see statebackend.Result.
@@ -62,10 +64,10 @@ type Snapshot struct {
 	done chan struct{} // closed when the phase is no longer Writing
 }
 
-// ErrPrevious is the error of a snapshot that was frozen while the previous cut was still being
-// written, when that previous cut then fails. The snapshot has only the changes since the previous
-// freeze, so restoring it would lose the changes of the failed cut. The next cut has the changes of
-// both.
+// ErrPrevious is the error of a snapshot whose previous cut has failed. It occurs if the snapshot
+// was frozen while the previous cut was still being written. Such a snapshot has only the changes
+// since the previous freeze, so restoring it would lose the changes of the failed cut. The next cut
+// has the changes of both cuts.
 var ErrPrevious = errors.New("the cut before this one has failed, and this one has only the changes since")
 
 // Snapshot returns the snapshot of cut c. prev is the previous snapshot if its result was not known
@@ -129,7 +131,9 @@ func (s *Snapshot) Finish(ctx context.Context) (statebackend.Result, error) {
 	if err == nil {
 		s.l.deleteUnlisted(ctx)
 	}
-	s.l.startRebase() // even after an error, because an earlier rebase may have failed too
+	// This is done even if listCut has failed. An earlier rebase may have failed too, and this call
+	// starts it again.
+	s.l.startRebase()
 	if err != nil {
 		return statebackend.Result{}, err
 	}
@@ -157,7 +161,9 @@ func (l *List) listCut(ctx context.Context, s *Snapshot) (runs []*metapb.Run, wr
 	}
 	written += rewritten
 	switch {
-	case s.full && s.unrepaired != "": // merging the damaged run would fail the whole attempt
+	case s.full && s.unrepaired != "":
+		// A lost run could not be written again. If it were merged, the damage would fail the whole
+		// attempt. So only this snapshot fails.
 		return nil, 0, fmt.Errorf("merge all runs for %v: a run is damaged: %s", s.ID, s.unrepaired)
 	case s.full:
 		n, err := l.mergeAll(ctx)
@@ -193,18 +199,20 @@ func (l *List) listCut(ctx context.Context, s *Snapshot) (runs []*metapb.Run, wr
 
 // addCut writes the cut's run and adds it to the list, which makes the snapshot durable. A full cut
 // replaces the whole list, unless some runs are pinned. If the newest run of the list is inline,
-// the cut is merged with that run, because only the last run of an ack may be inline. If the
-// function early is not nil, it is called with each file of the run but the last as soon as that
-// file is complete, so that its upload can begin.
+// the cut is merged with that run, because only the last run of an ack may be inline.
+//
+// The function early may be nil. Otherwise it is called as soon as a file of the run is complete,
+// so that the file's upload can begin. It is not called for the run's last file.
 func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (written int64, err error) {
 	old := l.copyEntries()
 	var e *entry
 	if s.Cut.Len() > 0 {
 		o := l.nextRun(l.o.InlineLimit)
 		o.Early = early
-		// While the cold tier is in use, the run is not synced to disk here, and the upload makes it safe
-		// instead. Evictions wait until this run is in the list, and an fsync would be slow, because it
-		// would also have to flush the files of the eviction runs, which are not synced.
+		// While the cold tier is in use, the run is not synced to the local disk. Its upload to the store
+		// protects it against a crash instead. An fsync would be slow here, because it would also have to
+		// flush the files of the eviction runs, which are not synced. That would delay evictions, which
+		// wait until this run is in the list.
 		o.Unsynced = l.spilled.Load()
 		if e, err = write(ctx, o, func(w *run.Writer) error { return s.Cut.Encode(w) }); err != nil {
 			return 0, err
@@ -216,8 +224,10 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 	l.mu.Lock()
 	pinned := l.pinned() > 0
 	l.mu.Unlock()
-	// A full cut can't replace pinned runs, so it adds the whole state to the list once more. To unpin
-	// the runs before the next full cut, their cached copies are now verified at full speed.
+	// A full cut can't replace pinned runs, so its run is appended, and the list has the whole state
+	// once more. A run whose files came from the Cache stays pinned until those files are verified,
+	// which is normally done slowly. They are now verified at full speed, so that the next full cut
+	// can replace the list.
 	if s.Cut.Full() && pinned {
 		l.unthrottle()
 	}
@@ -247,7 +257,9 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 	// durable. Immediately afterwards the mailbox goroutine may append an eviction run with changes
 	// from after the barrier, and the ack must not list that run (I38).
 	l.place(old, e, s)
-	l.o.Wake() // the mailbox goroutine can now free the frozen copies, for which records may be waiting
+	// The mailbox goroutine can now free the cut's copies of the frozen entries. Records may be
+	// waiting for that memory.
+	l.o.Wake()
 	err = l.removeLocal(old)
 	if e == nil {
 		return 0, err

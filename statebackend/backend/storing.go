@@ -84,10 +84,10 @@ func (s *storing) each(entries []*entry, except map[smallFile]bool) error {
 	return context.Cause(s.ctx)
 }
 
-// early decides whether the finished files of the run of the snapshot sn are uploaded while the
-// run's other files are still being written. If so, it returns the function that begins the upload
-// of a file. It returns nil if the store is local, or if the run will be merged before the ack,
-// which would make the upload useless. The caller holds List.change, so that no rebase replaces
+// early decides whether the upload of the run of the snapshot sn may begin while that run is still
+// being written. If so, it returns a function that begins the upload of one finished file. It
+// returns nil if the store is local. It also returns nil if the run will be merged before the ack,
+// because the upload would be useless. The caller holds List.change, so that no rebase replaces
 // runs meanwhile.
 func (s *storing) early(sn *Snapshot) func(run.File) {
 	entries := s.l.copyEntries()

@@ -17,8 +17,8 @@ func (l *List) createTemp() (table.TempFile, error) {
 	return f, nil
 }
 
-// createUnnamed returns a file on the disk of the list's folder. It has no name there, so the
-// operating system frees it when it is closed, also if the process is killed.
+// createUnnamed creates a file in the list's folder, removes the file's name, and returns the open
+// file. The operating system frees such a file when it is closed, even if the process is killed.
 func (l *List) createUnnamed() (*os.File, error) {
 	f, err := os.CreateTemp(l.o.Dir, "temp-")
 	if err != nil {

@@ -18,8 +18,9 @@ type uploads struct {
 	merged   *entry          // the uploaded result of a rebase that has not entered the list yet, or nil
 
 	// ack is the id of the checkpoint for which the last ack was prepared. The field first has the
-	// names of the objects which that ack was the first to list. Both are kept because the subtask may
-	// still discard that ack; see retractAck.
+	// names of the objects that this ack lists and that no earlier ack has listed. The subtask may
+	// still decide not to send the ack. retractAck then uses both fields to mark those objects as
+	// unlisted again.
 	ack   stream.CheckpointID
 	first []string
 }
@@ -46,7 +47,9 @@ func (l *List) stopUploads() {
 	l.uploading.Wait()
 }
 
-// noteUpload records an object when its upload has ended.
+// noteUpload records that the object with this name may exist in the store, and that no ack has
+// listed it. It is called when an upload has ended, even with an error, and when a deletion has
+// failed.
 func (l *List) noteUpload(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -69,8 +72,9 @@ func (l *List) noteAck(id stream.CheckpointID, runs []*metapb.Run) {
 }
 
 // retractAck undoes noteAck for an ack that will not be sent. The coordinator never learns of the
-// objects that only this ack has listed, so the list is responsible for deleting them again.
-// retractAck does nothing if a later ack has been prepared, since that ack may list the objects.
+// objects that only this ack has listed, so the responsibility for deleting them returns to the
+// list. retractAck does nothing if a later ack has been prepared, since that ack may list the
+// objects.
 func (l *List) retractAck(id stream.CheckpointID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,8 +106,9 @@ func (l *List) deleteUnlisted(ctx context.Context) {
 // takeUnlisted returns the objects that no ack has listed and whose runs have left the list, and
 // stops tracking them.
 func (l *List) takeUnlisted() []string {
-	// The first files of a cut are uploaded before its run enters the list. Without this lock, they
-	// would look unused.
+	// A snapshot may upload the first files of its run before the run enters the list, and holds
+	// List.change meanwhile. If takeUnlisted did not wait for that lock, it would take those files for
+	// unused ones.
 	l.change.Lock()
 	defer l.change.Unlock()
 	l.mu.Lock()

@@ -15,17 +15,19 @@ const (
 	// hardly delayed.
 	verifyPause = 2500 * time.Microsecond
 	verifyPiece = 256 << 10
-	// maxPauses is the greatest number of pauses that one overlong pause may count as, which amounts
-	// to 100 ms. If a pause lasts longer than requested, the reader makes up for it by skipping the
-	// next pauses; see pacedReader.ReadAt.
+	// maxPauses limits how much a reader makes up for a pause that lasted longer than requested. Such
+	// a pause counts as several, and the reader skips the next pauses; see pacedReader.ReadAt. One
+	// pause counts as at most maxPauses pauses, which amounts to 100 ms.
 	maxPauses = 40
 )
 
-// VerifyInBackground starts to verify the digests of the restored runs that were not fetched, and
-// Damaged reports any damage that it finds. The lists of a worker verify one after another. The
-// verification is needed because ordinary reads check only the tail of a file and the blocks that
-// they need. Without it, damage in other blocks could stay unnoticed until the older checkpoints,
-// which may be intact, have been subsumed.
+// VerifyInBackground starts to verify the digests of the restored runs that were not fetched. If
+// the verification finds damage, the method Damaged reports it. Only one list of a worker verifies
+// at a time.
+//
+// The verification is needed because ordinary reads check only the tail of a file and the blocks
+// that they need. Without it, damage in other blocks could stay unnoticed until the older
+// checkpoints, which may be intact, have been subsumed.
 func (l *List) VerifyInBackground() {
 	var restored []*entry
 	l.mu.Lock()
@@ -60,7 +62,8 @@ func (l *List) VerifyInBackground() {
 	})
 }
 
-// retryPause is the time until a failed disk or store is tried again.
+// retryPause is how long List.retry waits before it repeats a read that has failed because of the
+// disk or the store.
 const retryPause = 10 * time.Second
 
 // retry calls f, which reads the restored run e, until f succeeds or the run has left the list, and
@@ -105,13 +108,16 @@ type pacedReader struct {
 	objstore.Reader
 	ctx   context.Context // ends the pauses
 	after func(time.Duration) <-chan time.Time
-	read  int // bytes read since the last pause; negative after a long pause
+	// read is the number of bytes that were read since the last pause. After a pause that lasted too
+	// long it is set to a negative value, so that the next pauses are skipped.
+	read int
 }
 
 // ReadAt implements io.ReaderAt, and pauses each time verifyPiece bytes have been read. If all CPUs
 // are busy, a pause lasts much longer than requested. Such a pause counts as several, so the next
-// pauses are skipped. Otherwise the verification would be very slow on a busy host, and the
-// coordinator has to keep older checkpoints until the verification has ended.
+// pauses are skipped. If they were not skipped, the verification would be very slow on a busy host.
+// That matters because the coordinator has to keep older checkpoints until the verification has
+// ended.
 func (r *pacedReader) ReadAt(p []byte, off int64) (int, error) {
 	if r.read += len(p); r.read >= verifyPiece {
 		begin := time.Now()

@@ -45,17 +45,19 @@ type Options struct {
 	// this id, because those checkpoints have ended.
 	Restored stream.CheckpointID
 	Mode     Mode
-	// Overtakes says for each channel whether a barrier may overtake its records. If it is nil, no
-	// channel is overtaken.
+	// Overtakes says for each channel whether a barrier may overtake the records on that channel. A
+	// channel whose entry is false is called strict. If Overtakes is nil, all channels are strict.
 	Overtakes []bool
-	// AwaitProducers lets a barrier overtake only after it has been seen on all channels, so that
-	// every producer has already sent it. The option must be set if a subtask downstream has strict
-	// channels, or the job could deadlock.
+	// AwaitProducers lets a barrier overtake records only after every producer of this subtask has
+	// sent the barrier. On each channel, the barrier must then have arrived or be in the queue
+	// (BarrierSeen). The option must be set if a subtask downstream has strict channels, or the job
+	// could deadlock.
 	//
 	// Suppose that this subtask S feeds a subtask D, and that a producer P feeds both S and D. The
-	// channel from P to D is strict. If S forwards the barrier before P has sent it, D blocks the
-	// channel from S, and waits for the barrier from P. The output buffers of S then fill up, and S
-	// stops reading from P. So the output buffers of P fill up too, and P never sends its barrier.
+	// channel from P to D is strict. If S forwarded the barrier before P had sent it, D would block
+	// the channel from S, and wait for the barrier from P. The output buffers of S would fill up, and
+	// S would stop reading from P. So the output buffers of P would fill up too, and P would never
+	// send its barrier.
 	AwaitProducers bool
 }
 
@@ -64,13 +66,13 @@ type Options struct {
 type Aligner struct {
 	mode      Mode
 	overtakes []bool
-	await     bool // overtake only after the barrier was seen on all channels
+	await     bool // the value of Options.AwaitProducers
 
 	phase   phase
-	arrived []bool // by channel: the current barrier has arrived, or its capture is complete
+	arrived []bool // by channel: barrier has arrived, or the channel's capture has ended
 	ended   []bool // by channel: EndOfInput has arrived
-	sent    []bool // by channel: the current barrier has been seen, or has arrived
-	unsent  int    // number of channels on which the current barrier has not been seen
+	sent    []bool // by channel: the current barrier is in the queue, or has arrived
+	unsent  int    // number of channels whose entry in the field sent is false
 	missing int    // number of channels on which the current barrier has not arrived
 	strict  int    // number of strict channels on which the current barrier has not arrived
 	open    int    // number of channels being captured
@@ -160,8 +162,9 @@ func (a *Aligner) Step(now time.Duration, e Event, effects []Effect) []Effect {
 		if len(a.arrived) != 0 {
 			panic(fmt.Sprintf("weir: BUG: I9: barrier %d injected into a subtask with %d channels", e.Barrier.ID, len(a.arrived)))
 		}
-		// The abort of a checkpoint may arrive before its trigger. The barrier must not follow the
-		// cancellation that the subtask has already sent downstream (I9).
+		// The abort of a checkpoint may reach the subtask before the injected barrier does. The subtask
+		// has then already sent a cancellation downstream. It ignores the barrier, because a barrier must
+		// not be sent after its cancellation (I9).
 		if e.Barrier.ID <= a.last {
 			return effects
 		}
@@ -194,15 +197,18 @@ func (a *Aligner) check(e Event) {
 	}
 }
 
-// meet records that barrier b has shown up on channel ch, and makes its checkpoint the current one.
-// It returns false if the checkpoint has already ended in this subtask, in which case the caller
-// ignores the barrier.
+// meet records that barrier b has arrived on channel ch, or is in the queue of that channel. It
+// makes the checkpoint of b the current one, and aborts an older checkpoint that is still being
+// aligned or captured.
+//
+// meet returns false if the checkpoint of b has already been started or aborted in this subtask, or
+// if a newer checkpoint is being aligned. The caller then ignores b.
 func (a *Aligner) meet(now time.Duration, ch int, b stream.Barrier, effects []Effect) ([]Effect, bool) {
 	switch {
 	case b.ID <= a.last:
-		// The checkpoint has been started or aborted here. A late barrier must not block its channel. The
-		// barriers on the other channels may have passed already, and then nothing would unblock this
-		// channel (I11).
+		// The checkpoint has already been started or aborted here, so b is late and is ignored. The
+		// barriers on the other channels may all have arrived before b. If b blocked its channel, no
+		// later barrier of this checkpoint would unblock the channel (I11).
 		return effects, false
 	case a.phase == aligning && b.ID < a.current.ID:
 		// The barrier of a newer checkpoint has already come on another channel, so that channel has
@@ -299,8 +305,8 @@ func (a *Aligner) overtake(now time.Duration, effects []Effect) []Effect {
 	return a.startAll(now, effects)
 }
 
-// startAll starts the current checkpoint, and deals with all channels. It unblocks the channels on
-// which the barrier has arrived, and emits a Capture effect for each of the other channels.
+// startAll starts the current checkpoint. It then unblocks the channels on which the barrier has
+// arrived, and emits a Capture effect for each of the other channels.
 func (a *Aligner) startAll(now time.Duration, effects []Effect) []Effect {
 	blocked := len(a.arrived) > 1 && a.missing < len(a.arrived)
 	effects = a.start(now, effects)
@@ -326,9 +332,9 @@ func (a *Aligner) startAll(now time.Duration, effects []Effect) []Effect {
 func (a *Aligner) start(now time.Duration, effects []Effect) []Effect {
 	a.current.Age = now - a.injected
 	// The flag AtCommit says that the barrier lies between two transactions of a database that the job
-	// reads. The same holds for the snapshot only if it reflects exactly the records before the
-	// barrier. An unaligned snapshot reflects fewer records, and a snapshot in mode AtLeastOnce may
-	// reflect more.
+	// reads. The flag is kept only if the snapshot reflects exactly the records before the barrier,
+	// because only then does the snapshot lie between those transactions too. An unaligned snapshot
+	// reflects fewer records, and a snapshot in mode AtLeastOnce may reflect more.
 	a.current.AtCommit = a.current.AtCommit && !a.current.Unaligned && a.mode == ExactlyOnce
 	a.last, a.started, a.phase = a.current.ID, a.current.ID, flowing
 	return append(effects, Effect{Kind: Start, Barrier: a.current, StartDelay: a.startDelay, Alignment: now - a.first})
@@ -359,8 +365,8 @@ func (a *Aligner) abort(effects []Effect) []Effect {
 	return append(effects, Effect{Kind: Abort, Barrier: stream.Barrier{ID: a.current.ID, Kind: a.current.Kind}}, Effect{Kind: UnblockAll})
 }
 
-// abortCapture gives up the capture of the current checkpoint. It need not unblock anything,
-// because startAll has done that.
+// abortCapture gives up the capture of the current checkpoint. It emits no UnblockAll, because
+// startAll unblocked the channels when the capture began.
 func (a *Aligner) abortCapture(effects []Effect) []Effect {
 	a.phase = flowing
 	clear(a.arrived)
@@ -369,8 +375,9 @@ func (a *Aligner) abortCapture(effects []Effect) []Effect {
 
 // cancel ends checkpoint id, and each older checkpoint that still waits for a barrier.
 func (a *Aligner) cancel(id stream.CheckpointID, effects []Effect) []Effect {
-	// Ids increase on every channel, so the barrier of an older checkpoint can't follow the
-	// cancellation. If the aligner kept waiting for it, channels would stay blocked (I11).
+	// The cancellation also ends an older checkpoint. Ids increase on every channel, so the barrier of
+	// that checkpoint can't arrive after the cancellation. If the aligner kept waiting for that
+	// barrier, channels would stay blocked (I11).
 	switch {
 	case a.phase == aligning && id >= a.current.ID:
 		effects = a.abort(effects)
@@ -385,10 +392,12 @@ func (a *Aligner) cancel(id stream.CheckpointID, effects []Effect) []Effect {
 	}
 	switch {
 	case id > a.last:
-		// No barrier of this checkpoint has arrived yet. Setting a.last makes the aligner ignore such a
-		// barrier if it arrives later, so that it does not block its channel. The Abort effect still
-		// passes the cancellation on, because a subtask downstream may have got the barrier on another
-		// channel, and would wait for it on the channel from this subtask.
+		// The subtask has not begun to align this checkpoint. Setting a.last makes the aligner ignore any
+		// barrier of the checkpoint that arrives later, so such a barrier blocks no channel.
+		//
+		// The Abort effect makes the subtask send the cancellation downstream. A subtask there may have
+		// got the barrier on another channel. Without the cancellation, it would keep waiting for the
+		// barrier on the channel from this subtask.
 		a.last = id
 		effects = append(effects, Effect{Kind: Abort, Barrier: stream.Barrier{ID: id}})
 	case id == a.started:
@@ -397,8 +406,9 @@ func (a *Aligner) cancel(id stream.CheckpointID, effects []Effect) []Effect {
 	return effects
 }
 
-// count counts a barrier in mode AtLeastOnce. Channels are not blocked, so one may be any number of
-// barriers ahead of another, and several checkpoints may be in progress.
+// count records the arrival of barrier b in mode AtLeastOnce, and starts the checkpoint once its
+// barrier has arrived on all channels. This mode blocks no channel, so one channel may be any
+// number of barriers ahead of another channel. Several checkpoints may therefore be in progress.
 func (a *Aligner) count(now time.Duration, b stream.Barrier, effects []Effect) []Effect {
 	if b.ID <= a.last {
 		return effects

@@ -18,17 +18,19 @@
 //
 // # Unaligned checkpoints
 //
-// Under back pressure a barrier waits behind full queues, and the alignment can take longer than
-// the checkpoint's timeout. A barrier therefore overtakes the queued records once it is older than
-// its alignment timeout, or if it has already overtaken records upstream (Aligner.overtake). The
-// checkpoint then starts immediately. On each channel whose barrier is still missing, the subtask
-// captures the records before the barrier: it stores a copy of them with the snapshot, and a
-// restore processes that copy first.
+// Under back pressure a barrier waits behind full queues, and the alignment can take so long that
+// the checkpoint times out. A barrier can therefore carry an alignment timeout. Once the barrier is
+// older than that timeout, it overtakes the queued records (Aligner.overtake). A barrier that has
+// already overtaken records upstream does so without waiting for the timeout. The checkpoint then
+// starts immediately, and is called unaligned. On each channel whose barrier is still missing, the
+// subtask captures the records before the barrier: it stores a copy of them with the snapshot, and
+// a restore processes that copy first.
 //
 // On some channels a barrier must not overtake records (see Options.Overtakes). The aligner calls
 // these channels strict. Even an unaligned checkpoint starts only after its barrier has arrived on
-// all strict channels. A subtask upstream of a strict channel must also wait until all its
-// producers have sent the barrier (Options.AwaitProducers).
+// all strict channels. A strict channel also restricts each subtask upstream of it. Such a subtask
+// starts an unaligned checkpoint only after all the subtask's producers have sent the barrier,
+// because the job could otherwise deadlock (Options.AwaitProducers).
 //
 // # Aborted checkpoints
 //

@@ -18,10 +18,11 @@ const (
 	// BarrierInjected reports that the JobManager has triggered Barrier in a subtask without channels.
 	BarrierInjected
 	// BarrierSeen reports that Barrier is in the queue of Channel, behind records that the subtask has
-	// not processed yet. The subtask sends this event once for each barrier that may overtake, because
-	// the aligner would otherwise not learn of a barrier that waits in a full queue. BarrierArrived
-	// follows when the barrier reaches the head of the queue. If the aligner emits Capture for the
-	// channel before that, Captured follows instead.
+	// not processed yet. Without this event, the aligner would not learn of a barrier that waits in a
+	// full queue. The subtask sends the event once for each barrier that may overtake.
+	//
+	// Later, when the barrier reaches the head of the queue, the subtask sends BarrierArrived. If the
+	// aligner has meanwhile emitted Capture for the channel, the subtask sends Captured instead.
 	BarrierSeen
 	// BarrierCancelled reports that checkpoint Barrier.ID will not complete. The cancellation has come
 	// from the subtask upstream of Channel. If Channel is Local, it has come from the JobManager or
@@ -30,8 +31,8 @@ const (
 	// EndOfInput reports that no more records follow on Channel. Barriers still arrive on the channel,
 	// because its producer keeps running until the job's last checkpoint (I47).
 	EndOfInput
-	// TimeUp reports that the alignment timeout of the current barrier has expired. The subtask sends
-	// it at the time that Aligner.Due has returned.
+	// TimeUp reports that the alignment timeout of the current barrier has expired. Aligner.Due tells
+	// the subtask when to send this event.
 	TimeUp
 	// Captured is the response to a Capture effect: the subtask has copied all records before the
 	// barrier on Channel. No BarrierArrived follows for that barrier.
@@ -58,11 +59,13 @@ const (
 	Block EffectKind = iota + 1
 	// UnblockAll tells the subtask to read all its channels again.
 	UnblockAll
-	// Start tells the subtask to forward Barrier and to take its snapshot. The barrier's Age includes
-	// the time spent here, because the alignment timeouts downstream count from the trigger. Start
-	// comes before the UnblockAll and Capture effects of the same step. The subtask must process no
-	// record between these effects, because such a record would be neither in the snapshot nor among
-	// the captured records.
+	// Start tells the subtask to forward Barrier and to take its snapshot. Barrier.Age includes the
+	// time that the barrier has spent in this subtask. The subtasks downstream need that total,
+	// because they measure the alignment timeout from the moment when the checkpoint was triggered.
+	//
+	// Start comes before the UnblockAll and Capture effects of the same step. The subtask must process
+	// no record between these effects, because such a record would be neither in the snapshot nor
+	// among the captured records.
 	Start
 	// Capture tells the subtask to copy the records that precede Barrier on Channel, and to send
 	// Captured when it has reached the barrier. The subtask processes records meanwhile.
@@ -74,13 +77,17 @@ const (
 	// sends a cancellation to all outputs, because the subtasks downstream may be waiting for the
 	// barrier.
 	Abort
-	// AbortStarted ends checkpoint Barrier.ID after its Start. The subtask drops its capture and sends
-	// no ack. It sends no cancellation either, because it has normally forwarded the barrier. If
-	// package barriercore has postponed that, the coordinator's abort ends the wait of the subtasks
-	// downstream.
+	// AbortStarted ends checkpoint Barrier.ID after its Start. The subtask drops any captured records
+	// and sends no ack. It sends no cancellation downstream, because it has normally forwarded the
+	// barrier already.
+	//
+	// Package barriercore can postpone a Start, so the barrier may not have been forwarded yet. In
+	// that case the subtasks downstream wait for the barrier until the coordinator tells them that the
+	// checkpoint is aborted.
 	AbortStarted
-	// InputEnded reports, once, that every channel has ended. The subtask runs its end-of-input hooks,
-	// and then passes the end of the input to all outputs.
+	// InputEnded reports that every channel has ended. It is emitted only once. The subtask then runs
+	// its end-of-input hooks, which are the functions that operators run after their last record.
+	// Afterwards it sends the end of the input to all outputs.
 	InputEnded
 )
 
@@ -95,7 +102,8 @@ type Effect struct {
 	Alignment  time.Duration // from the arrival of the first barrier until the Start
 }
 
-// String returns the effect as it appears in transcripts.
+// String formats the effect as one line. The tests compare these lines with the expected output in
+// the directory testdata.
 func (e Effect) String() string {
 	switch e.Kind {
 	case Block:

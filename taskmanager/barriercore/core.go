@@ -25,15 +25,16 @@ type Core struct {
 	waiting *Effect     // the Start effect that is postponed, or nil
 	writing []*snapshot // in the order of their ids
 
-	complete  stream.CheckpointID // the last checkpoint whose alignment has ended
+	complete  stream.CheckpointID // the last checkpoint whose alignment has succeeded
 	forwarded stream.CheckpointID // the checkpoint of the last Start; 0 after its Abandon
 	stop      stream.CheckpointID // the checkpoint at whose stop barrier the subtask has stopped, or 0
 
 	leaderless bool // the leader was lost, and no leader has sent a command since
 
-	// deferredFor is the checkpoint for whose barrier the subtask postpones due timers, or 0 if there
-	// is none. The timers are postponed from the time in deferredFrom until the alignment of that
-	// barrier has ended (see DefersTimers).
+	// deferredFor is the checkpoint of the newest DeferTimers event, or 0 if no such event applies.
+	// The subtask postpones due timers so that it reaches the barrier of that checkpoint sooner. It
+	// begins to do so at the time deferredFrom, and stops when the alignment of the barrier has ended
+	// (see DefersTimers).
 	deferredFor  stream.CheckpointID
 	deferredFrom time.Duration
 
@@ -58,8 +59,8 @@ type snapshot struct {
 }
 
 // New returns the core of a subtask. The parameter stopped is true if the job was being stopped
-// with a savepoint, and o.Restored is the checkpoint of that stop. The subtask then runs only to
-// commit that checkpoint, and must emit nothing.
+// with a savepoint and has been restored from the checkpoint of that stop, which is then
+// o.Restored. Such a subtask runs only to commit that checkpoint, and must emit nothing.
 func New(o align.Options, stopped bool) Core {
 	c := Core{aligner: align.New(o)}
 	if stopped {
@@ -91,16 +92,19 @@ func (c *Core) Draining(phase Phase) bool {
 	return phase == Ending || c.waiting != nil && c.waiting.Barrier.ClosesPhase
 }
 
-// DefersTimers reports whether the shell must process records although timers are due. Timers
-// normally fire before the next record, and one watermark can make so many timers due that firing
-// them takes hours. A barrier that is queued behind the next record, and may not overtake it, would
-// wait for all those timers. So the result is true from MaxTimerWait after a DeferTimers event
-// until the alignment of that event's checkpoint has ended.
+// DefersTimers reports whether the shell must postpone due timers, and process records instead.
+//
+// Timers normally fire before the next record, and one watermark can make so many timers due that
+// firing them takes hours. A barrier that is queued behind the next record, and may not overtake
+// it, would wait for all those timers. A DeferTimers event limits this wait for one checkpoint. The
+// result becomes true when MaxTimerWait has passed since that event. It becomes false again when
+// the alignment of the checkpoint has ended.
 func (c *Core) DefersTimers(now time.Duration) bool {
 	return c.deferredFor > c.complete && now >= c.deferredFrom && c.waiting == nil && c.stop == 0
 }
 
-// LastComplete returns the last checkpoint whose alignment has ended in this attempt, or 0.
+// LastComplete returns the last checkpoint whose alignment has succeeded in this attempt, or 0. The
+// checkpoint as a whole need not have completed.
 func (c *Core) LastComplete() stream.CheckpointID { return c.complete }
 
 // Failed reports whether checkpoint id, which is being written, was aborted or declined.
@@ -159,19 +163,21 @@ func (c *Core) receive(e Event) {
 		// blocked until the next leader's first checkpoint (I11).
 		c.abort(e.Barrier.ID, e.Barrier.ID)
 	case e.Phase == Ending && e.Kind == BarrierInjected:
-		// A snapshot does not record the progress of a hook. If it were taken between two steps of the
-		// hook, its checkpoint would commit the results of the first steps. After a restore the hook
-		// would run from its beginning, and emit those results again (I8).
+		// The barrier is delayed until the end-of-input hooks have finished, because a snapshot does not
+		// record the progress of a hook. If a snapshot were taken between two steps of a hook, the
+		// checkpoint would commit the results of the first steps. After a restore the hook would run from
+		// its beginning, and emit those results again (I8).
 		c.delayed = append(c.delayed, delayed{e, c.now})
 	default:
 		c.pass(e)
 	}
 }
 
-// resume passes the delayed barriers to the aligner once the end-of-input hooks have run. If a
-// barrier leads to an AskReady effect, resume returns, and Step calls it again when ReadyKnown
-// arrives. Otherwise the next barrier would replace the waiting barrier before the checkpoint of
-// the waiting barrier has started.
+// resume passes the delayed barriers to the aligner once the end-of-input hooks have run.
+//
+// One of these barriers may become the waiting barrier and cause an AskReady effect. resume then
+// returns early, and Step calls it again when ReadyKnown arrives. If resume continued instead, the
+// next delayed barrier would replace the waiting one, whose checkpoint would never start.
 func (c *Core) resume(phase Phase) {
 	for phase != Ending && len(c.delayed) > 0 && !c.asks() {
 		d := c.delayed[0]
@@ -193,7 +199,7 @@ var alignKinds = [...]align.EventKind{
 	BarrierCancelled: align.BarrierCancelled, EndOfInput: align.EndOfInput, TimeUp: align.TimeUp, Captured: align.Captured,
 }
 
-// pass passes e to the aligner, and acts on its effects.
+// pass passes e to the aligner, and acts on the effects that the aligner returns.
 func (c *Core) pass(e Event) {
 	before := c.waiting
 	c.aligned = c.aligner.Step(c.now, align.Event{Kind: alignKinds[e.Kind], Channel: e.Channel, Barrier: e.Barrier}, c.aligned[:0])
@@ -226,8 +232,9 @@ func (c *Core) pass(e Event) {
 // of a kind that must wait for pending results (see tryStart).
 func (c *Core) completeBarrier(f align.Effect) {
 	b := f.Barrier
-	// The coordinator triggers no checkpoint while a stop is in progress. A later barrier therefore
-	// shows that the stop has failed, even if its abort was lost, and the subtask resumes.
+	// The coordinator triggers no checkpoint while a stop is in progress. If the subtask is stopped,
+	// the arrival of b therefore shows that the stop has failed, even if the message that aborted the
+	// stop was lost. Clearing c.stop lets the subtask resume.
 	c.complete, c.stop, c.waiting = b.ID, 0, nil
 	start := Effect{Kind: Start, Barrier: b, StartDelay: f.StartDelay, Alignment: f.Alignment}
 	waits := b.Kind == stream.TerminalBarrier || b.Kind == stream.StopBarrier || b.ClosesPhase
@@ -246,11 +253,11 @@ func (c *Core) completeBarrier(f align.Effect) {
 // tryStart starts the checkpoint of the waiting barrier, unless timers or asynchronous calls may
 // still emit results that belong before the barrier.
 //
-// An ordinary barrier need not wait for such results. Its snapshot stores the pending timers and
-// calls, and the next checkpoint commits what they emit. After a stop or the job's end there is no
-// next checkpoint, so the results would never be published (I27, I28). If a barrier that closes a
-// phase of a source did not wait, the source would begin its next phase while records of the old
-// one were still in flight (I58).
+// Most barriers need not wait for timers and calls. Their snapshots store the pending timers and
+// calls, and the next checkpoint commits the results. A stop barrier or a terminal barrier must
+// wait, because no checkpoint follows it, and so the results would never be published (I27, I28). A
+// barrier that closes a phase of a source must wait too. If it did not, the source would begin its
+// next phase while records of the closed phase were still in flight (I58).
 func (c *Core) tryStart(phase Phase) {
 	if c.waiting == nil {
 		return
@@ -258,13 +265,14 @@ func (c *Core) tryStart(phase Phase) {
 	b := c.waiting.Barrier
 	switch terminal := b.Kind == stream.TerminalBarrier; {
 	case b.Kind == stream.StopBarrier && b.ID == c.deferredFor && c.now >= c.deferredFrom && phase != Ending:
-		// The coordinator has sent DeferTimers for this stop, and the barrier has waited for
-		// MaxTimerWait. The remaining timers are stored in the snapshot, and the job that is restored
-		// from it fires them.
+		// The coordinator has sent DeferTimers for this stop, and MaxTimerWait has passed since that
+		// event. So the barrier waits no longer. The snapshot stores the remaining timers, and they fire
+		// when a job is restored from that snapshot.
 		c.startWaiting()
 	case phase == Expiring || phase == Ending:
-		// The end of the input has made all timers due, and the hooks run directly after them. The
-		// barrier keeps waiting until the shell sends Retry in phase Ended.
+		// The end of the input has made all event-time timers due, and the end-of-input hooks run
+		// directly after those timers. Both may still emit results. So the barrier keeps waiting until
+		// the shell sends Retry in phase Ended.
 	case terminal && phase == Running: // the job must not finish while this subtask still has input
 		c.cancel(b.ID, errEarlyTerminal)
 	case b.Kind == stream.StopBarrier && phase == Running, b.ClosesPhase && !terminal:
@@ -300,7 +308,9 @@ func (c *Core) snapshot(id stream.CheckpointID) *snapshot {
 	panic(fmt.Sprintf("weir: BUG: checkpoint %d is not being written", id))
 }
 
-// endCapture is called when the barrier of s has arrived on all captured channels.
+// endCapture handles the end of the capture for s: the shell has copied the records before the
+// barrier on all channels. endCapture tells the shell to store those records, or to drop them if s
+// has failed meanwhile.
 func (c *Core) endCapture(s *snapshot) {
 	s.capturing = false
 	if s.failed {
@@ -324,7 +334,8 @@ func (c *Core) written(s *snapshot, err error) {
 }
 
 // settle acks or discards s once its capture and all its writes have ended. Even a failed snapshot
-// waits for its writes, because they still use the frozen state.
+// is discarded only after its writes have ended. Discard releases the state that was frozen for the
+// snapshot, and the writes still read that state.
 func (c *Core) settle(s *snapshot) {
 	if s.writes > 0 || s.capturing {
 		return
@@ -358,22 +369,25 @@ func (c *Core) loseLeader() {
 }
 
 // abort ends the checkpoints whose ids are in the range [first, last], in whichever state they are.
-// The aligner afterwards ignores every barrier whose id is at most the end of that range. So abort
-// also drops the delayed barriers whose ids are below the range.
+// It also drops the delayed barriers of older checkpoints. The aligner would ignore those barriers
+// anyway, because after the abort it accepts only ids above that range.
 func (c *Core) abort(first, last stream.CheckpointID) {
 	c.delayed = slices.DeleteFunc(c.delayed, func(d delayed) bool { return d.Barrier.ID <= last })
 	if first <= c.deferredFor && c.deferredFor <= last {
 		c.deferredFor = 0
 	}
-	// The aligner would emit AbortStarted only for the checkpoint that it has started most recently.
-	// Older checkpoints of the range may still be writing, so they are marked as failed here.
+	// The call of pass below makes the aligner emit AbortStarted for at most one checkpoint, the one
+	// that the aligner has started most recently. Older checkpoints of the range may still be in the
+	// state writing, so the core marks the whole range as failed itself.
 	c.fail(first, last)
 	c.pass(Event{Kind: BarrierCancelled, Channel: align.Local, Barrier: stream.Barrier{ID: last}})
 }
 
-// fail prevents the ack of each checkpoint in the state waiting or writing whose id is in the range
-// [first, last]. The writes of such a checkpoint continue. The written files remain a part of the
-// state in the state backend, so the next snapshot does not have to write those changes again.
+// fail makes sure that the checkpoints whose ids are in the range [first, last] are not acked. It
+// applies to the checkpoints that are waiting or writing.
+//
+// Writes that have begun continue. The state backend keeps the files that they produce, so the next
+// snapshot does not have to write the same data again.
 func (c *Core) fail(first, last stream.CheckpointID) {
 	is := func(id stream.CheckpointID) bool { return id != 0 && first <= id && id <= last }
 	if c.waiting != nil && is(c.waiting.Barrier.ID) {

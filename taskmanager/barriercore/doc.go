@@ -18,11 +18,10 @@
 //	waiting   the alignment has ended, but results that belong before the barrier are still to come
 //	writing   the barrier has been forwarded, and the snapshot is being stored in the background
 //
-// Most checkpoints skip the states delayed and waiting. Several checkpoints may be in the state
-// writing, but only one may be in the state waiting. A checkpoint is acked when the subtask's
-// state, and any records that the barrier has overtaken, are durable (Core.settle). The
-// end-of-input hooks are the functions that operators run after their last record, and they may
-// emit results.
+// The end-of-input hooks are the functions that operators run after their last record, and they may
+// emit results. Most checkpoints skip the states delayed and waiting. Several checkpoints may be in
+// the state writing, but only one may be in the state waiting. A checkpoint is acked when its
+// snapshot is durable, including any records that the barrier has overtaken (Core.settle).
 //
 // An abort rolls nothing back. The snapshot is still written, and only its ack is dropped. That is
 // safe because each later ack lists all files of the state, so no checkpoint depends on the
@@ -30,20 +29,24 @@
 //
 // # Rules
 //
-//   - Without a leader, every barrier that arrives is cancelled (Core.receive). Otherwise a
-//     checkpoint that the dead leader has triggered at only some sources would block channels for
-//     as long as there is no leader (I11).
+//   - While the subtask has no leader (the JobManager that is in charge), every barrier that
+//     arrives is cancelled (Core.receive). The last leader may have died after it had triggered a
+//     checkpoint at only some sources. If the barriers of that checkpoint were aligned, they would
+//     block channels for as long as there is no leader (I11).
 //   - No snapshot is taken while the end-of-input hooks run (Core.receive, Core.Draining). A
 //     snapshot does not record how far a hook has got, so a restore would repeat results that have
 //     been committed (I8).
-//   - Three kinds of barriers wait for due timers and asynchronous calls (Core.tryStart), because
-//     no later checkpoint would commit their results in time (I27, I28, I58). A stop barrier
-//     belongs to the savepoint with which a job is stopped. A terminal barrier is the last barrier
-//     of a job whose input has ended. The third kind closes a phase of a source, such as the rows
-//     of a table before its log. Such a phase has nothing to do with the type Phase.
-//   - Any barrier may be queued behind a record that waits for due timers. For a savepoint, an
-//     upgrade or a rescale, the timers may delay the barrier by at most MaxTimerWait
-//     (Core.DefersTimers), because firing them all can take hours.
+//   - Three kinds of barriers wait until due timers have fired and asynchronous calls have finished
+//     (Core.tryStart). No later checkpoint would commit the results of those timers and calls in
+//     time (I27, I28, I58). The first kind is the stop barrier, which belongs to the savepoint with
+//     which a job is stopped. The second is the terminal barrier, which is the last barrier of a
+//     job whose input has ended. The third kind closes a phase of a source. For example, a source
+//     may read the rows of a table in one phase, and the table's change log in the next. Such a
+//     phase has nothing to do with the type Phase.
+//   - Due timers normally fire before the next record is processed, so they delay any barrier that
+//     is queued behind that record. Firing them all can take hours. The delay is therefore limited
+//     to MaxTimerWait if the checkpoint is for a savepoint, an upgrade or a rescale
+//     (Core.DefersTimers).
 //   - After a stop barrier the subtask emits nothing, unless the stop fails (Core.Stopped). The job
 //     that is later restored from the stop's checkpoint emits the remaining results instead (I27).
 //   - A failed write declines the checkpoint (Core.written), so no checkpoint completes with a part

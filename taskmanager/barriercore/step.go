@@ -6,10 +6,12 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// Phase says whether the subtask's input has ended, and which of the steps after that end the
-// subtask has reached. The shell owns the phase, because sources, timers and hooks advance it. The
-// shell passes the phase to the core with each event. Phase is unrelated to the phases of a source,
-// which a barrier with the flag ClosesPhase closes.
+// Phase says whether the subtask's input has ended. If it has, Phase also says how far the subtask
+// has got with its remaining work. The shell keeps track of the phase, because sources, timers and
+// end-of-input hooks advance it. The shell passes the phase to the core with each event.
+//
+// A source also has phases, and a barrier with the flag ClosesPhase ends one of them. Those phases
+// are unrelated to this type.
 type Phase uint8
 
 // Values of Phase, in their order.
@@ -37,21 +39,29 @@ const (
 	TimeUp           // the alignment timeout has expired (see align.Aligner.Due)
 	Captured         // all records before the barrier on Channel have been copied
 
-	Aborted     // the checkpoints from First to ID will not complete
-	LeaderLost  // the worker has lost its leader
-	LeaderFound // the worker has received a command from a leader
+	Aborted     // checkpoints Event.First through Event.ID will not complete
+	LeaderLost  // this process has lost contact with the leading JobManager
+	LeaderFound // this process has received a command from a leading JobManager
 	// Retry tells the core to check again whether a waiting or delayed barrier can proceed. The shell
 	// sends it after work that may have held up the barrier, such as timers or end-of-input hooks.
 	Retry
-	ReadyKnown  // the response to AskReady; the field Ready has the answer
-	Written     // a part of the snapshot of checkpoint ID is durable, or has failed with Err
-	DeferTimers // the barrier of checkpoint ID must not wait for due timers longer than MaxTimerWait
+	ReadyKnown // the response to AskReady; the field Ready has the answer
+	// Written reports that a write for checkpoint Event.ID has ended. The write has stored either the
+	// subtask's state or the captured records. If Event.Err is nil, that part of the snapshot is
+	// durable.
+	Written
+	// DeferTimers limits how long due timers may delay the barrier of checkpoint Event.ID. If the
+	// alignment of that barrier has not ended after MaxTimerWait, the subtask postpones the timers
+	// (see Core.DefersTimers).
+	DeferTimers
 )
 
-// MaxTimerWait is how long due timers may delay the barrier of a checkpoint that a client waits
-// for. After that time the subtask processes records ahead of the timers, so that it reaches the
-// barrier. The value is about as long as a barrier waits behind the queued records of one channel.
-// In most jobs all due timers fire within this time, so timers and records keep their usual order.
+// MaxTimerWait is how long due timers may delay the barrier of an urgent checkpoint, such as a
+// savepoint that a client has requested. After that time the subtask postpones the timers and
+// processes the queued records, in order to reach the barrier.
+//
+// The value is roughly the time that a barrier spends behind the queued records of one channel. In
+// most jobs all due timers fire within MaxTimerWait, so timers and records keep their usual order.
 const MaxTimerWait = time.Second
 
 // Event is an input of Core.Step.
@@ -86,9 +96,10 @@ const (
 	// Barrier waits for. It is the last effect of its step, and the shell responds with ReadyKnown.
 	AskReady
 
-	// Start tells the shell to forward Barrier, to prepare the operators and to freeze the state. The
-	// effect also has StartDelay and Alignment. The shell sends Written when it has stored the state.
-	// If the barrier has overtaken records, Capture effects follow in the same step.
+	// Start tells the shell to forward Barrier and to take the snapshot. The shell calls the
+	// operators' Prepare functions, and then freezes the state, which fixes the contents of the
+	// snapshot. It sends Written when it has stored that state. The effect also has StartDelay and
+	// Alignment. If the barrier has overtaken records, Capture effects follow in the same step.
 	Start
 	// Capture tells the shell to copy the records that precede the barrier on Channel. The shell sends
 	// Captured when it has reached the barrier.
@@ -109,7 +120,8 @@ const (
 	// Cancel tells the shell to send a cancellation to all outputs, in place of a barrier that it will
 	// not forward.
 	Cancel
-	// Decline tells the coordinator that the checkpoint has failed here with Err.
+	// Decline tells the shell to report to the coordinator that the checkpoint has failed in this
+	// subtask. Err is the reason.
 	Decline
 )
 
@@ -121,7 +133,10 @@ type Effect struct {
 	Barrier stream.Barrier
 	Err     error
 
-	StartDelay, Alignment time.Duration // set for Start and reported in the ack; see align.Effect
+	// StartDelay and Alignment are set for Start, and the shell reports them in the ack. StartDelay is
+	// the time from the injection at the sources until the first barrier arrived in this subtask.
+	// Alignment is the time from that arrival until the end of the alignment.
+	StartDelay, Alignment time.Duration
 }
 
 // Driver connects a Core to a shell. Some effects have an immediate result, and Driver passes each
@@ -137,8 +152,8 @@ type Driver struct {
 	effects []Effect // a reused buffer
 }
 
-// Handle passes e to the core and executes the effects. It then does the same with the events that
-// Execute has returned, which get the phase of e.
+// Handle passes e to the core and executes the resulting effects. If Execute returns events, Handle
+// then processes each of them in the same way. It sets the field Phase of those events to e.Phase.
 func (d *Driver) Handle(now time.Duration, e Event) error {
 	d.events = append(d.events[:0], e)
 	for i := 0; i < len(d.events); i++ {
