@@ -198,8 +198,12 @@ func completeWaits(j *api.Job) {
 		return
 	}
 	for i := range j.Waits {
-		if w := &j.Waits[i]; w.Awaits == "" && oldtext.AwaitsSourceCommit(w.Server) {
+		switch w := &j.Waits[i]; {
+		case w.Awaits != "":
+		case oldtext.AwaitsSourceCommit(w.Server):
 			w.Awaits = api.AwaitsSourceCommit
+		case oldtext.AwaitsRowCorrection(w.Server):
+			w.Awaits = api.AwaitsRowCorrection
 		}
 	}
 }

@@ -391,7 +391,7 @@ func TestLeaderIsSwitchedOff(t *testing.T) {
 
 // TestWaitOfOlderJobManager checks that a wait that is described only in words gets its field.
 func TestWaitOfOlderJobManager(t *testing.T) {
-	old := api.Job{Waits: []api.Wait{{Server: "a commit of its source"}, {Server: "db:5432"}}}
+	old := api.Job{Waits: []api.Wait{{Server: "a commit of its source"}, {Server: "db:5432"}, {Server: "the correction of a row"}}}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path, id) {
 			respond(w, 200, old)
@@ -407,7 +407,7 @@ func TestWaitOfOlderJobManager(t *testing.T) {
 		t.Fatalf("%d jobs, %v", len(all), err)
 	}
 	for _, j := range append(all, one) {
-		if j.Waits[0].Awaits != api.AwaitsSourceCommit || j.Waits[1].Awaits != "" {
+		if j.Waits[0].Awaits != api.AwaitsSourceCommit || j.Waits[1].Awaits != "" || j.Waits[2].Awaits != api.AwaitsRowCorrection {
 			t.Errorf("got %+v", j.Waits)
 		}
 	}

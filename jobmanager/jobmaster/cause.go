@@ -18,8 +18,12 @@ func causeOf(sent *weirpb.Cause, text string) *weirpb.Cause {
 // completeWaits sets Wait.Awaits, which programs of earlier releases do not send.
 func completeWaits(waits []*weirpb.Wait) {
 	for _, w := range waits {
-		if w.Awaits == weirpb.Awaited_AWAITED_UNSPECIFIED && oldtext.AwaitsSourceCommit(w.Server) {
+		switch {
+		case w.Awaits != weirpb.Awaited_AWAITED_UNSPECIFIED:
+		case oldtext.AwaitsSourceCommit(w.Server):
 			w.Awaits = weirpb.Awaited_AWAITED_SOURCE_COMMIT
+		case oldtext.AwaitsRowCorrection(w.Server):
+			w.Awaits = weirpb.Awaited_AWAITED_ROW_CORRECTION
 		}
 	}
 }

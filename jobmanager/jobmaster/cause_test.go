@@ -90,9 +90,10 @@ func TestCauseOfEarlierRelease(t *testing.T) {
 
 // TestWaitOfOlderProgram checks that a wait that is described only in words gets its field.
 func TestWaitOfOlderProgram(t *testing.T) {
-	waits := []*weirpb.Wait{{Server: "a commit of its source"}, {Server: "db:5432"}}
+	waits := []*weirpb.Wait{{Server: "a commit of its source"}, {Server: "db:5432"}, {Server: "the correction of a row"}}
 	completeWaits(waits)
-	if waits[0].Awaits != weirpb.Awaited_AWAITED_SOURCE_COMMIT || waits[1].Awaits != weirpb.Awaited_AWAITED_UNSPECIFIED {
+	if waits[0].Awaits != weirpb.Awaited_AWAITED_SOURCE_COMMIT || waits[1].Awaits != weirpb.Awaited_AWAITED_UNSPECIFIED ||
+		waits[2].Awaits != weirpb.Awaited_AWAITED_ROW_CORRECTION {
 		t.Errorf("got %v", waits)
 	}
 }

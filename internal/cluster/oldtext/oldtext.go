@@ -129,3 +129,7 @@ func RepublishingSinks(before, next *metapb.Plan) (uids []string) {
 
 // AwaitsSourceCommit reports whether the server of a wait stands for a commit of the sink's source.
 func AwaitsSourceCommit(server string) bool { return server == "a commit of its source" }
+
+// AwaitsRowCorrection reports whether the server of a wait stands for the correction of a refused
+// row. Only builds between 7a579c82 and the field Wait.Awaits send this text without the field.
+func AwaitsRowCorrection(server string) bool { return server == "the correction of a row" }
