@@ -65,4 +65,6 @@ package weir
 // the functions that need the type (statelessCode, sinkCode, timeCode), and pass them to a method of
 // Env. Set-up code has go:noinline where the compiler would otherwise copy it into each generic caller.
 //
-// Read env.go first, then stream.go and keyed.go, then program.go and main.go.
+// Read env.go first, then stream.go and keyed.go, then program.go and main.go. The runtime is in
+// other packages, which ARCHITECTURE.md describes. For checkpoints, begin with the comment of
+// package coordinator.

@@ -17,7 +17,9 @@ import (
 // savepoint therefore has two time limits. Its time slice is how long it may delay a periodic
 // checkpoint. Its grace period, which is shorter, is how long it may delay another request. When
 // either limit is exceeded, the savepoint is aborted: it gives way. Its request then pauses (see
-// pauseFactor), and is tried again with the exceeded limit doubled.
+// pauseFactor), and is tried again with the exceeded limit doubled. If the job's periodic
+// checkpoints are aligned too, they are no faster than the savepoint, so the savepoint does not
+// give way to them.
 //
 // So periodic checkpoints get most of the time, and a slow savepoint eventually gets the whole
 // checkpoint timeout. A savepoint never gets more, because sinks derive the timeouts of their
@@ -42,9 +44,11 @@ const (
 	// time slice, the pause is pauseFactor times the duration of that try. The value 3 leaves three
 	// quarters of the time to periodic checkpoints.
 	pauseFactor = 3
-	// maxTimeouts limits a savepoint's time slice to this multiple of the checkpoint timeout. Each try
-	// of the savepoint ends at the timeout anyway. A time slice beyond the timeout therefore only
-	// lengthens the pause before the next try, which is computed from the time slice.
+	// maxTimeouts limits the pause between two tries of a savepoint that keeps running out of time.
+	// The pause is pauseFactor times the savepoint's time slice. The time slice doubles after each
+	// such try, until it reaches maxTimeouts times the checkpoint timeout. A try still ends at the
+	// checkpoint timeout. So the last doublings lengthen only the pause, which leaves more time to
+	// periodic checkpoints.
 	maxTimeouts = 4
 	// maxDoublings limits how often a time slice is doubled, so that the duration can't overflow.
 	maxDoublings = 16

@@ -16,13 +16,14 @@ import (
 //
 //	┌─────────┐ all acks ┌─────────┐ durable ┌────────────┐ committed ┌───────────┐  ┌──────────┐
 //	│ pending │ ───────▶ │ storing │ ──────▶ │ committing │ ────────▶ │ completed │─▶│ subsumed │
-//	└────┬────┘          └────┬────┘         └─┬───┬────▲─┘           └─────▲─────┘  └──────────┘
-//	     │ declined, expired, │ not durable,   │   │    │ again             │
-//	     │ attempt lost       │ attempt lost   │   │  ┌─┴────────────┐      │ found
-//	     ▼                    ▼                │   └─▶│ reading-back │ ─────┘
-//	┌────────────────────────────┐   certainly │unknown└─────────────┘
-//	│           failed           │ ◀───────────┘  not found: recommitting, which
-//	└────────────────────────────┘    not committed  never fails, it reads back again (I4)
+//	└────┬────┘          └────┬────┘         └──┬──────┬──┘           └──▲─────▲──┘  └──────────┘
+//	     │ declined, expired, │ not durable,    │      │ unknown         │     │ committed
+//	     │ attempt lost       │ attempt lost    │      ▼           found │     │
+//	     ▼                    ▼                 │   ┌──────────────┐     │  ┌──┴───────────┐
+//	┌────────────────────────────┐   rejected   │   │ reading-back ├─────┘  │ recommitting │
+//	│           failed           │ ◀────────────┘   └───▲──────┬───┘        └───▲──────┬───┘
+//	└────────────────────────────┘                      │      └── not found ───┘      │
+//	                                                    └───── unknown or rejected ────┘
 //
 // Once the first transaction that writes the pointer has had an unknown result, the checkpoint can
 // no longer fail. A read that finds no pointer proves nothing, because that transaction may still

@@ -36,14 +36,15 @@ func (c *Coordinator) needed(p *metapb.CheckpointPointer) bool {
 }
 
 // deletePointers removes the checkpoints in c.completed[from:] from the HA store. It spares the
-// checkpoints that are still needed, such as pinned ones (Coordinator.needed). It also spares the
-// newest of the remaining checkpoints, and the parameter keep says how many. The files of the
+// checkpoints that are still needed, such as pinned ones (Coordinator.needed). Of the other
+// checkpoints it spares as many as the parameter keep says, starting with the newest. The removal
+// of a single checkpoint may be deferred to save a transaction (maxDeferInterval). The files of the
 // removed checkpoints are deleted later, by pointersDeleted.
 //
-// If the parameter keep is not 0 and the newest checkpoint is damaged, all intact checkpoints are
-// spared too. If they were not spared, the checkpoints that list the damaged file would subsume the
-// last checkpoint that can be restored (I52). For the same reason, older checkpoints are spared
-// while files are suspect.
+// Unless the parameter keep is 0, two more rules apply. If the newest checkpoint is damaged, all
+// intact checkpoints are spared. If they were not spared, the checkpoints that list the damaged
+// file would subsume the last checkpoint that can be restored (I52). For the same reason, while
+// files of a checkpoint are suspect, the checkpoints before that one are spared.
 func (c *Coordinator) deletePointers(from, keep int, effects []Effect) []Effect {
 	var ids []stream.CheckpointID
 	var last Completed

@@ -24,8 +24,9 @@ import (
 //
 // A join may still have results to emit when the barrier passes it. These results are called its
 // backlog (Acked.Backlog). A backlog has two consequences. First, the checkpoint closes no phase.
-// Second, the output before the barrier corresponds to no committed state of the source. A sink
-// that publishes only whole transactions of the source needs such a correspondence.
+// Second, the join's output before the barrier may reflect only a part of a transaction in the
+// source's database. A sink that publishes only whole transactions therefore can't publish that
+// output yet.
 //
 // If the join's sources kept emitting changes, the join might never empty its backlog. The
 // coordinator therefore pauses those sources if the checkpoint was meant to close a phase, or if
@@ -80,9 +81,9 @@ func (c *Coordinator) phaseReported(e PhaseReported) {
 	}
 }
 
-// closing reports whether the next checkpoint must close a source's phase. Subtasks may be waiting
-// for operators (PhaseReported.HeldFor). The result released has the plan indexes of those
-// operators for which the wait ends with that checkpoint.
+// closing reports whether the next checkpoint must close a source's phase. That checkpoint may also
+// end the wait of subtasks for certain operators (PhaseReported.HeldFor). The second result lists
+// those operators by their plan indexes.
 //
 // No phase is closed during a stop with drain, because the drain ends sources before the end of
 // their input. If a phase were closed then, a table would count as loaded although rows are
@@ -110,9 +111,11 @@ func (c *Coordinator) closing() (closes bool, released []int) {
 // plan index from PhaseReported.HeldFor. There are two cases.
 //
 // If the graph has a SourceDependency for the operator, the operator needs all input from certain
-// sources first. The result is true if those sources have ended, or have loaded their table.
-// Otherwise the operator is itself a source, which is reading its table again (job.Reload). The
-// result is then true if that source has ended or has loaded the table.
+// sources first. The result is true when those sources have ended. If the operator is a join with a
+// table, it is enough that the table has been loaded.
+//
+// If the graph has no such dependency, the operator is itself a source, which is reading its table
+// again (job.Reload). The result is true when that source has ended or has loaded the table.
 func (c *Coordinator) satisfied(operator int) bool {
 	h := job.SourceDependency{Awaited: []int{operator}, Table: true}
 	if i := slices.IndexFunc(c.graph.SourceDependencies, func(h job.SourceDependency) bool { return h.Operator == operator }); i >= 0 {

@@ -111,8 +111,8 @@ func (c *Coordinator) acked(now time.Time, e Acked, effects []Effect) []Effect {
 	if t == nil {
 		// The ack is late or a duplicate, and does not count. Its subtask has uploaded files all the
 		// same. They are added to the registry, because they would otherwise never be deleted (I13). The
-		// files are not added if the attempt is not a current one and is not known to be dead either,
-		// because a leader may still adopt such an attempt.
+		// exception is an attempt that is neither current nor known to be dead. A leader may still adopt
+		// such an attempt, so its files are left alone.
 		dead := c.dead(attempt)
 		if dead || c.attempts[attempt] {
 			c.registry.addUnreferenced(e.ID, e.Operators, e.StillReads, attempt)
@@ -152,12 +152,14 @@ func (c *Coordinator) acked(now time.Time, e Acked, effects []Effect) []Effect {
 	return effects
 }
 
-// store starts writing the _metadata of the oldest checkpoint that has all its acks.
+// store starts writing the _metadata of the oldest checkpoint that has all its acks. Older
+// checkpoints that still lack acks are aborted, because the checkpoint that is being stored makes
+// them unnecessary.
 //
-// Checkpoints are stored one at a time, so that they complete in the order of their ids. If
-// checkpoint 8 completed before checkpoint 7, a restart would restore 7 although sinks had
-// committed up to 8. Older checkpoints that still lack acks are aborted, because the checkpoint
-// that is being stored makes them unnecessary.
+// Checkpoints are stored one at a time, so that they complete in the order of their ids. The order
+// matters because a restart restores the checkpoint that completed last (the last one in
+// c.completed). If checkpoint 7 completed after checkpoint 8, a restart would restore 7, although
+// sinks had committed up to 8.
 func (c *Coordinator) store(now time.Time, effects []Effect) []Effect {
 	if len(c.open) > 0 && c.open[0].state != Pending {
 		return effects

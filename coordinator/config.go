@@ -15,7 +15,8 @@ type Retention uint8
 const (
 	// RetainOnCancellation keeps the checkpoints until the user deletes them.
 	RetainOnCancellation Retention = iota
-	// DeleteOnCancellation deletes the checkpoints when the job is cancelled.
+	// DeleteOnCancellation deletes the checkpoints when the job is cancelled. They are kept, however,
+	// if the newest checkpoint is known or suspected to be damaged.
 	DeleteOnCancellation
 )
 
@@ -38,11 +39,13 @@ type Config struct {
 	// Timeout is the age at which an incomplete checkpoint expires. 0 means 10 minutes, Flink's
 	// default.
 	Timeout time.Duration
-	// MinPause is the minimum time between the end of a checkpoint and the next trigger.
+	// MinPause is the minimum time between the end of a checkpoint and the trigger of the next
+	// periodic checkpoint.
 	MinPause time.Duration
-	// TolerableFailures is the number of checkpoints that may fail in a row; one more fails the job. A
-	// completed checkpoint resets the count. Failures of requested checkpoints are not counted, nor
-	// are aborts for an outside reason such as a lost subtask (see Cause.counts).
+	// TolerableFailures is the number of checkpoints that may fail in a row. After one more failure
+	// the job fails over, unless a restart could lose state (I53). A completed checkpoint resets the
+	// count. Failures of requested checkpoints are not counted, nor are aborts for an outside reason
+	// such as a lost subtask (see Cause.counts).
 	TolerableFailures int
 	// Retained is the number of completed checkpoints to keep (num-retained). 0 means 1.
 	Retained int

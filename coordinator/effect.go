@@ -88,10 +88,11 @@ type NotifyCompleted struct {
 	// all subtasks have committed the checkpoint. Sources that wait between two phases may then
 	// continue (closing.go).
 	//
-	// Released is set only together with ClosesPhase. Some operators need all input from certain
-	// sources first, and their other sources wait meanwhile (job.SourceDependency). Released has the
-	// plan indexes of the operators that now have this input, so the sources that wait for them may
-	// continue.
+	// Released is set only together with ClosesPhase. It has the plan indexes of the operators that
+	// subtasks need no longer wait for (PhaseReported.HeldFor). There are two kinds of such operators.
+	// The first kind had to wait for all input from certain sources, and now has that input
+	// (job.SourceDependency). The second kind is a source that has finished reading its table again
+	// (job.Reload).
 	ClosesPhase bool
 	Released    []int
 	// Paused has the plan indexes of the sources that must pause, because a join downstream still had
@@ -143,11 +144,11 @@ type CheckFolder struct {
 	// failover that is to follow the check. The job fails over only if the folder exists, because the
 	// job can't be restored without the folder.
 	Fail string
-	// Restart is the zero value unless a request with CheckpointRequested.Restart, such as for a
-	// rescale, could not get a checkpoint. Restart is then the Refused response to that request, which
-	// is held back until the folder has been checked. The reason is that the job restarts after any
-	// response to such a request, even after Refused. If the job can be restored, the response is
-	// sent. If not, the request is queued again.
+	// Restart holds a Refused response that is not sent until the folder has been checked. The field
+	// is set only if a request with CheckpointRequested.Restart, such as for a rescale, could not get
+	// a checkpoint. The response must wait because the job restarts after any response to such a
+	// request, even after Refused. If the job can be restored, the response is sent after the check.
+	// If not, the request is queued again.
 	Restart Refused
 }
 

@@ -149,7 +149,7 @@ type CheckpointRequested struct {
 	// see Coordinator.paused.
 	Last bool
 	// Restart says that the job restarts from its newest checkpoint after the response, as for a
-	// rescale. It does so even if the response is Refused. The coordinator therefore holds the
+	// rescale. The job restarts even if the response is Refused. The coordinator therefore holds the
 	// response back as long as the newest checkpoint is known or suspected to be damaged or missing
 	// (I53).
 	Restart bool
@@ -169,9 +169,10 @@ type CheckpointRequested struct {
 	LeaveTimers bool
 }
 
-// Withdrawn cancels the request with this TriggerID. If its checkpoint has not started or can still
-// be aborted, the response is Refused and the job continues. Otherwise, and for a stop with drain,
-// the event has no effect.
+// Withdrawn cancels the request with this TriggerID. The response is Refused, and the job
+// continues. The event has no effect in three cases: if the request's checkpoint can no longer be
+// aborted, if the request is a stop with drain, and if it is a stop that is being served by the
+// checkpoint at the end of the job's input.
 type Withdrawn struct{ TriggerID, Reason string }
 
 // Unpinned removes a pin, which has kept a checkpoint from being deleted. It is sent in two cases.
@@ -198,8 +199,8 @@ type PinRequested struct {
 type JobEnded struct {
 	State string // FINISHED, FAILED or CANCELED
 	// Discard deletes the checkpoints regardless of Retention, because no job may start from them.
-	// That is the case for the new job of a blue/green upgrade if it has ended before the switch, and
-	// so has published nothing.
+	// Discard is set if the new job of a blue/green upgrade ends before the switch from the old job.
+	// The new job has published nothing by then.
 	Discard bool
 	// Retain keeps the newest checkpoint regardless of Retention, because an upgrade starts the next
 	// job from that checkpoint.
@@ -323,7 +324,7 @@ type ObjectsListed struct {
 }
 
 // FileVerified is the result of VerifyFile. Problem is "" if the file is intact. Otherwise Damaged
-// is true if the file is corrupt or missing, and false if the store was unavailable.
+// is true if the file is corrupt or missing, and false if the checkpoint storage was unavailable.
 type FileVerified struct {
 	Path    string
 	Damaged bool

@@ -37,8 +37,8 @@ func (c *Coordinator) folderChecked(now time.Time, e FolderChecked, effects []Ef
 		// was requested.
 	case c.folderMissing && e.NewestMissing:
 		// The folder was missing earlier. Even if it exists again, it lacks the newest checkpoint, so the
-		// job must still not restart. When the next checkpoint completes, folderIsBack has all its files
-		// verified, so that missing files are found and written again.
+		// job must still not restart. When the next checkpoint completes, all files of that checkpoint
+		// are verified (folderIsBack), so that missing files are found and written again.
 	case e.Missing:
 		c.folderMissing = true
 		effects = append(effects, Verdict{Kind: FolderMissing})

@@ -59,8 +59,10 @@ func (c *Coordinator) deployed(now time.Time, e Deployed, effects []Effect) []Ef
 	return effects
 }
 
-// newestUsable returns the newest completed checkpoint that is not damaged, or nil. Recovery starts
-// from it.
+// newestUsable returns the checkpoint from which recovery starts, or nil. That is the newest
+// completed checkpoint that has not been marked as unusable (its field Metadata is not nil). The
+// verification does not mark checkpoints, so the result may list a file that the verification has
+// found damaged.
 func (c *Coordinator) newestUsable() *Completed {
 	for i := len(c.completed) - 1; i >= 0; i-- {
 		if c.completed[i].Metadata != nil {

@@ -16,9 +16,9 @@ import (
 //	                    TookOver            all subtasks run
 //	          ┌─────┐ ──────────▶ ┌──────────┐ ─────────▶ ┌─────────┐
 //	          │ new │             │ starting │ ◀───────── │ running │
-//	          └──┬──┘             └────▲──┬──┘   lost     └────┬────┘
-//	newest is    │          lost ┌─────┘  │ all run,          │ all sources
-//	terminal     │               │        ▼ sources ended     ▼ have ended
+//	          └──┬──┘             └────▲─────┘   lost     └────┬────┘
+//	newest is    │          lost ┌─────┘                      │ all sources
+//	terminal     │               │                            ▼ have ended
 //	             │               │      ┌──────────────────────────┐
 //	             │               ├──────┤         draining         │ checkpoints continue
 //	             │               │      └────────────┬─────────────┘

@@ -9,7 +9,7 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// registry counts the references from checkpoints to the objects in the checkpoint store, and
+// registry counts the references from checkpoints to the objects in the checkpoint storage, and
 // decides when an object is deleted (I12, I13).
 //
 // A checkpoint lists an object as a file of a sorted run, as a file of in-flight records, or as a

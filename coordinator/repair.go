@@ -24,8 +24,9 @@ import (
 // still restore the file from a backup. A cancel and a stop with drain remain possible, and a
 // subtask that fails still causes a restart.
 //
-// If nothing but a _metadata is damaged, a rescale still waits, but stops and failovers are
-// allowed. The coordinator has the content of that file in memory (Coordinator.stateDamaged).
+// If nothing but a _metadata is damaged, stops are allowed, and too many failed checkpoints fail
+// the job as usual. That is because the coordinator has the content of that file in memory
+// (Coordinator.stateDamaged). A rescale waits even in this case.
 
 const (
 	// repairTries is the number of unsuccessful checkpoints after which the coordinator reports that a
@@ -179,9 +180,9 @@ func (v *verification) repaired(now time.Time, by uint64, is func(*metapb.Damage
 	s.RepairedFiles += uint64(len(files))
 	s.Repaired = slices.Concat(files, s.Repaired)
 	s.Repaired = s.Repaired[:min(len(s.Repaired), maxListed)]
-	// The pass must still read the files that have replaced the damaged ones. It reads new files in a
-	// further round (fillQueue), and the number of rounds is limited. Lowering the count of rounds
-	// ensures that the limit has not been reached.
+	// The pass must still read the files that have replaced the damaged ones. It finds new files only
+	// when it begins another round (fillQueue), and it may already have used all maxRounds rounds. The
+	// count of rounds is therefore lowered, so that another round can begin.
 	v.rounds = min(v.rounds, 1)
 	return append(effects, Verdict{Repaired, files})
 }

@@ -51,9 +51,9 @@ func (c *Coordinator) checkpointRequested(now time.Time, e CheckpointRequested, 
 	switch {
 	case c.phase == PhaseCommitting && e.Restart:
 		// This request is for a restart, such as a rescale. The job has taken its terminal checkpoint, so
-		// the request will get no checkpoint. But the job restarts from its newest checkpoint on any
-		// response, even on Refused. The coordinator therefore sends Refused only if the newest
-		// checkpoint can be restored (I53). Otherwise the request stays queued until the job has ended.
+		// the request will get no checkpoint. But any response, even Refused, makes the job restart from
+		// its newest checkpoint. The coordinator therefore sends Refused only if the newest checkpoint
+		// can be restored (I53). Otherwise the request stays queued until the job has ended.
 		if !c.Unrestorable() {
 			return c.checkFolder(now, CheckFolder{Restart: Refused{e.TriggerID, lastTaken}}, effects)
 		}
@@ -180,11 +180,15 @@ func (c *Coordinator) waits(r request) bool {
 // periodicKind returns the kind of the next periodic checkpoint, which is either incremental
 // (stream.CheckpointBarrier) or full.
 //
-// Checkpoints are full while the job must become independent of its source snapshot, which it must
-// in two cases. If the job was started without claiming the snapshot (Flink's NO_CLAIM), the
-// snapshot's owner may delete the snapshot. The job then takes full checkpoints until the newest
-// checkpoint lists no state file of the snapshot. If a new leader has adopted the job before its
-// first checkpoint, the snapshot may already be gone, so that first checkpoint is full.
+// Checkpoints are full while the job must become independent of its source snapshot. There are two
+// such cases.
+//
+// In the first case, the job was started without claiming the snapshot (Flink's NO_CLAIM), so the
+// snapshot's owner may delete it. The job takes full checkpoints until the newest checkpoint lists
+// no state file of the snapshot.
+//
+// In the second case, a new leader has adopted the job before the job's first checkpoint. The
+// snapshot may already be gone, so that first checkpoint is full.
 func (c *Coordinator) periodicKind() stream.BarrierKind {
 	if c.source != SourceNoClaim && !c.adoptedWithoutCheckpoint() {
 		return stream.CheckpointBarrier

@@ -106,8 +106,11 @@ type Coordinator struct {
 	restore   restoreState
 	cleanup   cleanupState
 
-	damage     []Damage // the damage that RestoreRequested has reported, until RestoreFrom is emitted
-	unverified bool     // the newest checkpoint lists restored files that nobody has verified yet
+	damage []Damage // the damage that RestoreRequested has reported, until RestoreFrom is emitted
+	// unverified says that the newest checkpoint lists restored files that the subtasks have not read
+	// since the restore (Acked.Unverified). Those files may be damaged, so subsume keeps older
+	// checkpoints. A verification pass does not clear this field.
+	unverified bool
 
 	verification  verification
 	folderMissing bool // the checkpoint folder was found missing since the last checkpoint

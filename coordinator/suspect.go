@@ -19,10 +19,11 @@ import (
 // The verification reads suspect files before all others, and only its result decides whether they
 // are damaged. Until then the job is protected as if the files were damaged: stops that were
 // already requested are withdrawn, and rescales wait (I53). A stop that is requested later waits
-// for the result, whereas it would be refused if the damage were certain.
+// for the result, whereas it would be refused if the damage were certain. None of this applies to a
+// stop with drain.
 
 // suspectNamed handles a reader's report s, which names the files and runs that the reader could
-// not read. Those of the files that the newest checkpoint lists become suspect, unless they are
+// not read. Such a file becomes suspect if the newest checkpoint lists it, unless the file is
 // already known to be damaged. If any file becomes suspect, the stops without drain are withdrawn.
 // The parameter s may be nil.
 func (c *Coordinator) suspectNamed(now time.Time, s *metapb.Suspects, effects []Effect) []Effect {

@@ -40,10 +40,11 @@ func (c *Coordinator) idsReserved(e IDsReserved, effects []Effect) []Effect {
 // both arguments are false. If all are suspended, requests stay queued. The result says whether the
 // setting has changed. A change takes effect with the next Step.
 //
-// The JobMaster suspends checkpoints while it diagnoses a job that keeps failing. It suspends all
-// checkpoints while the job tentatively skips a record, to find out whether that record causes the
-// failures (I54). It suspends the periodic ones after it has advised the user to delete a key from
-// the newest checkpoint. That checkpoint must then remain the newest one.
+// The JobMaster suspends checkpoints while it diagnoses a job that keeps failing. To find out
+// whether a record causes the failures, the job may tentatively skip that record. All checkpoints
+// are suspended during such a trial (I54). The JobMaster may also advise the user to delete a key
+// from the newest checkpoint. It then suspends the periodic checkpoints, so that the checkpoint
+// named in the advice remains the newest one.
 func (c *Coordinator) SuspendTriggers(periodic, all bool) (changed bool) {
 	changed = periodic != c.periodicSuspended || all != c.allSuspended
 	c.periodicSuspended, c.allSuspended = periodic, all
@@ -57,9 +58,9 @@ const restartDelay = 500 * time.Millisecond
 
 // firstTrigger returns the time of the first periodic checkpoint after all subtasks have begun to
 // run.
-//   - After a restart the checkpoint comes before a whole interval has passed (restartDelay). Sinks
-//     have committed nothing since the last checkpoint before the failure, so their results are
-//     overdue.
+//   - After a restart, the checkpoint does not wait for a whole interval. It may come as early as
+//     restartDelay from now. Sinks have committed nothing since the last checkpoint before the
+//     failure, so their results are overdue.
 //   - A newly started job takes its first checkpoint after a whole interval. If an upgrade has
 //     started the job, the upgrade can be rolled back only until that checkpoint. An earlier
 //     checkpoint would leave too little time for a fault in the new program to show.
@@ -116,8 +117,9 @@ func (c *Coordinator) triggerDue(now time.Time, effects []Effect) []Effect {
 	return effects
 }
 
-// trigger starts a checkpoint for the given client requests, if there are any. If no reserved id is
-// left, it reserves more ids instead.
+// trigger starts a checkpoint of the given kind. The parameter requests lists the client requests
+// that the checkpoint serves, and may be empty. If no reserved id is left, trigger reserves more
+// ids and starts no checkpoint.
 func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests []request, effects []Effect) []Effect {
 	if c.next > c.reserved {
 		return c.reserve(0, effects)
@@ -165,9 +167,11 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 
 // deferTimers emits DeferTimers for each pending checkpoint that somebody is waiting for. That
 // effect lets the checkpoint's barrier pass before the operators' due timers have fired, so that
-// the checkpoint completes sooner. A client waits if the checkpoint serves its request, or if its
-// request is still queued. If the job was started from a snapshot, as in an upgrade, the job's
-// first checkpoint counts as awaited too.
+// the checkpoint completes sooner.
+//
+// A checkpoint counts as awaited if it serves a request, or if any request is still queued. A stop
+// is counted here only if it has CheckpointRequested.LeaveTimers. If the job was started from a
+// snapshot, as in an upgrade, the job's first checkpoint counts as awaited too.
 //
 // Some checkpoints must include the results of the due timers, and so never defer them: the
 // terminal checkpoint, a checkpoint that closes a source's phase, and a stop without

@@ -243,13 +243,14 @@ func (v *verification) takeNext() bool {
 	return true
 }
 
-// readAgain queues the damaged and unreadable files for another read. It also schedules another
-// checkpoint to repair the damage, if the last one has not done so or if a pause in the repairs has
-// ended.
+// readAgain queues the damaged and unreadable files for another read. It also schedules a
+// checkpoint to repair the damage in two cases: if a repair is still expected and no checkpoint is
+// in progress, or if a pause in the repairs has ended.
 //
-// A pass does not end while such files exist. If the pass has read all other files and has lasted
-// for a whole Config.VerifyInterval, readAgain begins a new pass instead of queueing the files. The
-// files that were intact may have been damaged meanwhile.
+// A pass does not end while any file is damaged or unreadable, so the pass may last very long.
+// Meanwhile, a file that it has found intact may become damaged too. If the pass has no other files
+// left to read, and has lasted for a whole Config.VerifyInterval, readAgain therefore queues
+// nothing and begins a new pass.
 func (c *Coordinator) readAgain(now time.Time) {
 	v := &c.verification
 	v.againAt = now.Add(c.readAgainDelay())

@@ -11,10 +11,11 @@ import (
 
 // This file manages the job's standby copies. A standby copy is a copy of the state files of one
 // slot, kept on another TaskManager. If the slot's host is lost, its subtasks can restart on that
-// TaskManager without a download. The slot pool chooses the TaskManager for each copy, which is
-// called the copy's place. The graph decides when a copy becomes active in its place, and keeps a
-// worker there. Package preload tells that worker to download the files. No region ever waits for a
-// copy, or fails because of one (I63).
+// TaskManager without a download. The slot pool chooses the TaskManager for each copy. That
+// TaskManager is called the copy's place. The graph decides when the copy becomes active, which
+// means that a worker on that TaskManager keeps it. The graph also makes sure that the worker runs,
+// and package preload tells the worker to download the files. No region ever waits for a copy, or
+// fails because of one (I63).
 
 const (
 	// copyStartRetry is the delay before the next try, after a worker that should keep standby copies
@@ -36,8 +37,9 @@ type standbyCopies struct {
 	// field pending is set, the pool has not responded yet, and the field placed has the TaskManagers
 	// that the graph has asked for.
 	//
-	// A slot without keyed subtasks needs no copy, but it gets a TaskManager too. If the slot's host
-	// is lost, its subtasks also need a free slot in which to restart.
+	// A slot without keyed subtasks needs no copy. The field placed has an entry for such a slot
+	// anyway, because the slot's subtasks also need a TaskManager on which to restart if their host is
+	// lost.
 	placed  []Slot
 	noSlot  []bool
 	pending bool
@@ -120,10 +122,11 @@ func (s *step) relocateCopies(e RelocateCopies) {
 
 // adoptCopies records that a TaskManager has kept the standby copies of the given slots under an
 // earlier leader. The copies then stay on that TaskManager, and are not downloaded again elsewhere.
+// adoptCopies acts only while new copies are paused (see expectCopies).
 //
-// The TaskManager may register only after the takeover has ended. The graph then stops the worker
-// that has kept the copies, and starts a new one on the same TaskManager. The new worker finds the
-// files in its cache.
+// If the TaskManager registers after the takeover has ended, the graph stops the worker that has
+// kept the copies, and starts a new one on the same TaskManager. The new worker finds the files in
+// its cache.
 func (s *step) adoptCopies(taskManager string, slots []int) {
 	c, n := &s.copies, s.graph.KeyedSlots()
 	if !s.cfg.Copies || c.graph != s.graph || !s.now.Before(c.pausedUntil) {

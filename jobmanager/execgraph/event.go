@@ -183,7 +183,7 @@ type RestartNow struct {
 type ResultPersisted struct{ State JobState }
 
 // Rescale changes the job's parallelism. The field Graph is the job graph with the new parallelism.
-// It must be built from the same plan as the current job graph.
+// It must have the same plan of operators (job.Graph.Plan) as the current job graph.
 //
 // The response is normally RescaleReady or RescaleFailed. If the parallelism is already the
 // requested one, the response is Rescaled. If no region is deployed when the event arrives, the

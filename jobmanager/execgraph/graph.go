@@ -292,8 +292,8 @@ type Config struct {
 	Epoch     uint64 // epoch of this leader
 	WorkerIDs uint64 // new workers get ids above this number
 	Restart   job.RestartPolicy
-	// SameFault, if set, reports whether the failure next has the same cause as the failure previous.
-	// If so, the restart strategy does not count the second failure.
+	// SameFault, if set, reports whether two consecutive failures have the same cause. If they do, the
+	// restart strategy does not count the second failure.
 	SameFault func(previous, next Failure) bool
 	// StateAtRisk, if set, reports whether a restart might lose state. That is the case if the running
 	// subtasks may hold state that no restorable checkpoint contains. A move or a rescale sometimes
@@ -552,10 +552,11 @@ type Location struct {
 }
 
 // Locations returns the worker of each subtask. The result is sent to the workers with a Deploy. It
-// must also include the regions that are not deployed at present, so it is computed from the slots
-// and not from the current attempts. These regions are needed for two reasons. First, a worker
-// divides its memory among all subtasks that it may run. Second, the workers of earlier releases
-// refuse a Deploy that gives the locations of only a part of a region.
+// must also include the subtasks that do not run at present, so it is computed from the slots and
+// not from the current attempts. These subtasks are needed for two reasons. First, a worker divides
+// its memory among all subtasks that it may run. Second, in a region that is stopping, only some
+// subtasks may still run. The workers of earlier releases would refuse a Deploy that gave the
+// locations of only that part of the region.
 func (g *Graph) Locations() (all []Location) {
 	index := map[string]int{}
 	for _, id := range g.graph.Subtasks() {

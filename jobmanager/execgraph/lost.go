@@ -188,9 +188,9 @@ func (s *step) taskManagerMissing(e TaskManagerMissing) {
 }
 
 // registered handles a TaskManager that connects while no takeover is in progress. Messages in
-// either direction may have been lost with its previous connection. If the TaskManager reports
-// every execution that the graph expects on it, these executions keep running. Otherwise the job's
-// worker there is stopped, and its exit fails the regions that ran in it (I2).
+// either direction may have been lost with its previous connection. The executions that the graph
+// expects on the TaskManager keep running only if all of them are reported and are RUNNING.
+// Otherwise the job's worker there is stopped, and its exit fails the regions that ran in it (I2).
 func (s *step) registered(e Registered) {
 	for _, x := range e.Exited {
 		s.workerExited(x)

@@ -75,9 +75,11 @@ func (s *step) planSlots() {
 }
 
 // preloadDeadline returns the time by which the rescale, move or upgrade in progress must be
-// complete. That operation has its own deadline. In addition, each TaskManager that waits for the
-// job to move away has a deadline (SlotsGranted.LeaveBy). The result is the earliest of all these
-// deadlines. A zero deadline allows no preload, so the result is zero if any deadline is zero.
+// complete. That operation has its own deadline. In addition, each TaskManager that the job must
+// leave has a deadline (SlotsGranted.LeaveBy). A TaskManager's deadline applies in two cases: the
+// operation releases a slot there, or the job has a slot there while other TaskManagers have room.
+// The result is the earliest deadline that applies. A zero deadline allows no preload, and counts
+// as the earliest.
 func (g *Graph) preloadDeadline() time.Time {
 	deadline := g.change.deadline
 	if len(g.leave) == 0 {

@@ -49,7 +49,7 @@ type rescaling struct {
 	phase  rescalePhase
 	target *job.Graph
 	before *job.Graph // the previous Graph.wanted, restored if the rescale fails
-	own    bool       // started by the graph itself, to use free slots or leave a TaskManager
+	own    bool       // not requested by a Rescale event; also true for a hand-over
 	fewer  bool       // accept fewer slots than the target needs
 	since  time.Time  // when the preparation began; in rescaleDeploying, when that phase began
 	spare  []Slot     // slots requested in addition to the current ones

@@ -283,10 +283,10 @@ func (s *step) evaluateRegion(r Region) (f regionOutcome, open bool) {
 }
 
 // lostPeer looks for the cause of a broken data connection. The status x is from the subtask that
-// has lost its connection to another worker, the peer. If a registered TaskManager of the region r
-// has the peer, the peer is alive, and the result is "". Otherwise the peer was lost on a
-// TaskManager of r that has not registered. The result is then a message that names the
-// unregistered TaskManagers, or "" if all have registered.
+// has lost its connection to another worker, the peer. lostPeer examines the TaskManagers on which
+// the region r was deployed. It returns "" if one of them has reported the peer as its worker, or
+// if all of them have registered. Otherwise it assumes that the peer was lost on a TaskManager that
+// has not registered, and returns a message that names the unregistered TaskManagers.
 func (t *takeover) lostPeer(r Region, x Status) string {
 	peer, absent := x.Peer, map[string]bool{}
 	for _, id := range r.Subtasks {

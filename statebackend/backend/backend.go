@@ -140,8 +140,12 @@ func (b *Backend) Freeze(id stream.CheckpointID) (statebackend.Snapshot, error) 
 }
 
 // FreezeLast is like Freeze, for the last checkpoint of a job that is being stopped. The job's
-// output pauses until that checkpoint completes. So the snapshot writes only the changes, and
-// leaves merging to the job that is later restored from the checkpoint.
+// output pauses until that checkpoint completes. So the snapshot normally writes only the changes,
+// and leaves merging to the job that is later restored from the checkpoint.
+//
+// Snapshot.Finish still merges runs if Snapshot.MakeFull was called, if the run list has grown too
+// long (List.tooLongToStop), or if the job keeps its checkpoints in the JobManager's memory. Lost
+// or damaged runs are repaired as in any other snapshot.
 func (b *Backend) FreezeLast(id stream.CheckpointID) (statebackend.Snapshot, error) {
 	return b.cuts.Freeze(id, true)
 }
@@ -168,9 +172,11 @@ func (b *Backend) Advance(budget int) (busy bool) {
 	if b.Spilled() {
 		err = b.list.Damaged()
 	}
-	// The cold tier is not scanned during a download. A scan would read the same files from the store
-	// a second time, and records would wait for each read. LoadTimers is the exception: during a
-	// download it reads only due timers, and never waits for the store.
+	// Loading entries and searching for expired entries both scan the cold tier. Advance does neither
+	// while restored files are being downloaded. If it did, the scan would read those files from the
+	// checkpoint storage a second time, and records would wait for each read. LoadTimers is called
+	// even during a download, because it then reads only due timers, and never waits for the
+	// checkpoint storage.
 	loading, scans := false, b.Spilled() && !b.list.downloading.Load()
 	if scans {
 		b.cold.prefetched.clear()
@@ -209,10 +215,11 @@ func (b *Backend) Failed(s statebackend.Snapshot) {
 // are loaded into memory later.
 func (b *Backend) Spilled() bool { return b.cold != nil && b.cold.IsOpen() }
 
-// StopUploads returns once the backend can create no more objects in the store. The subtask must
-// wait for that before it reports its end, or an object could appear after the coordinator's last
-// search for orphans (I13). Unlike Close, StopUploads does not wait for merges or for the removal
-// of local files. No Finish may be running, and only Close may follow.
+// StopUploads returns once the backend can create no more objects in the checkpoint storage. The
+// subtask must wait for StopUploads before it reports its end. Otherwise an object could appear
+// after the coordinator's last search for orphans (I13). Unlike Close, StopUploads does not wait
+// for merges or for the removal of local files. No Finish may be running, and only Close may
+// follow.
 func (b *Backend) StopUploads() { b.list.stopUploads() }
 
 // Close closes the table and the run list. The list's files stay in their folder, which the caller

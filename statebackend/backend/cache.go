@@ -173,8 +173,8 @@ func (c *Cache) Reclaimable() (bytes int64) {
 	return bytes
 }
 
-// add puts x, a copy of a restored file, into the cache. The cache keeps the copy for as long as it
-// keeps the files of the checkpoint that is now the newest.
+// add puts x, a copy of a restored file, into the cache. The copy normally stays until a checkpoint
+// completes that is newer than all checkpoints that the cache knows now (see Cache.restored).
 func (c *Cache) add(digest []byte, x cachedCopy) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -183,8 +183,9 @@ func (c *Cache) add(digest []byte, x cachedCopy) {
 	}
 }
 
-// restored marks k as needed because a restore uses it. Trim then treats k like a file of the
-// newest checkpoint. The caller holds mu.
+// restored marks k as needed because a restore uses it. Trim then keeps k until a checkpoint
+// completes that is newer than all checkpoints that the cache knows now. If the disk is nearly
+// full, Trim may remove k earlier. The caller holds mu.
 func (c *Cache) restored(k *keptCopy) {
 	k.needed, k.first, k.last = true, 0, max(k.last, c.newest, c.completed)
 }

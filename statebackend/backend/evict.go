@@ -26,8 +26,8 @@ func (b *Backend) loadsUpFront(bytes int64) bool {
 }
 
 // overBudget reports whether entries must be evicted, because the table's memory exceeds its limit
-// (table.Store.Limit). The copies of frozen entries may take as many bytes as the limit without
-// being counted. Only their bytes beyond that are added to the table's memory.
+// (table.Store.Limit). The copies of frozen entries have a separate allowance of the same size as
+// that limit. If the copies exceed their allowance, the excess counts as memory of the table.
 func (b *Backend) overBudget() bool {
 	limit := b.store.Limit()
 	return b.cold != nil && limit > 0 && b.store.Memory()+max(0, b.store.Copies()-limit) > limit
@@ -35,11 +35,13 @@ func (b *Backend) overBudget() bool {
 
 // Full reports whether memory is so full that records must wait until the oldest pending cut has
 // been written to the local disk. While a cut is being written, dirty entries can't be evicted
-// (I38), so memory would otherwise keep growing.
+// (I38), so memory would otherwise keep growing. Full is always false without a cold tier, and
+// while frozen entries are still being copied.
 //
-// Records wait once the table and the copies of its frozen entries together exceed twice the
-// table's limit (table.Store.Limit) plus a quarter of its budget. With a lower threshold, records
-// would wait throughout each cut that copies all entries of a table that is at its limit.
+// Records wait once the table and the copies of its frozen entries together exceed a threshold. The
+// threshold is twice the table's limit (table.Store.Limit), plus a quarter of its budget. If a
+// table is at its limit and a cut copies all its entries, the table and the copies already take
+// about twice the limit. With a lower threshold, records would wait during every such cut.
 func (b *Backend) Full() bool {
 	budget := b.store.Budget()
 	return b.cold != nil && budget > 0 && b.store.Busy() && !b.store.Copying() && b.store.Memory()+b.store.Copies() > b.store.Limit()*2+budget/4
@@ -61,7 +63,8 @@ func (b *Backend) hasRoom() bool {
 	return b.evictedTo == 0 && (limit == 0 || memory < limit/5*4)
 }
 
-// load loads a slice of the entries that only the cold tier has.
+// load loads about loadSlice of the entries that only the cold tier has, provided that the table
+// has room for them.
 func (b *Backend) load() (more bool, err error) {
 	if !b.hasRoom() {
 		return false, nil

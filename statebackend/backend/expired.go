@@ -11,10 +11,11 @@ import (
 // run. If the parameter is false, the result is nil, because dropping an entry could uncover an
 // older value of its key. The result is also nil if no state has a TTL.
 //
-// The function never reports an entry of a list state. The job may have run for a while with a
-// program in which that state had no TTL, and that program may have appended elements to the list.
-// Those elements may be in a newer run, which the merge does not see. Expired lists are removed by
-// tombstones instead.
+// The returned function never reports an entry of a list state as expired. The job may have run for
+// a while with a program in which that state had no TTL. Such a program writes only the elements
+// that it appends, and those may be in a newer run, which the merge does not see. If the merge
+// dropped the older entry, the value would lose its earlier elements but keep the appended ones.
+// Expired values of list states are removed by tombstones instead.
 func (l *List) expired(oldest bool) func(e run.Entry) bool {
 	if !oldest || l.states == nil {
 		return nil

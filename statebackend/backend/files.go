@@ -26,8 +26,9 @@ const folder = "shared"
 const coldBlock = 4 << 10
 
 // seekable is a suffix for the IDs of runs. It marks a plain run that a cold tier can read without
-// rewriting it. The files that such a run has in the plain format have small blocks, and no long
-// keys or values. The suffix is stored in checkpoints as a part of the ID, so it must not change.
+// rewriting it. The plain files of such a run have small blocks, and no long keys or values. At the
+// first long key or value, the writer continues the run with SSTables (run.Options.ChunkLong). The
+// suffix is stored in checkpoints as a part of the ID, so it must not change.
 const seekable = "s"
 
 // needsRewrite reports whether r was written without a cold tier, and must be rewritten for one.

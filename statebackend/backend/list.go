@@ -156,8 +156,10 @@ type entry struct {
 	base  string
 	local bool // the files are in ListOptions.Dir
 	own   bool // this attempt has written the run; false for a restored run
-	// copy is the verified local copy of a restored run whose store is remote. It is nil until that
-	// copy is in ListOptions.Dir.
+	// copy is a version of a restored run whose files are in ListOptions.Dir, or nil. If it is set,
+	// merges read it instead of the run in the checkpoint storage. Usually it is the verified copy of
+	// a run whose storage is remote (List.setCopy). For a run of another job, it may also consist of
+	// the cold tier's local files (List.preferLinks).
 	copy atomic.Pointer[entry]
 
 	// The following fields are guarded by List.mu.
@@ -326,9 +328,9 @@ func (l *List) append(e *entry) int {
 // The run list and the phase of s change together, while mu is held. If they changed separately,
 // Cuts.Resolve could see one change without the other. The cold tier could then have the new run
 // while the table still counts the run's entries as unwritten. Or the table could count them as
-// written while the cold tier lacks the run. That matters for a list state, because a run has only
-// its newly appended elements. A read would repeat elements in the first case, and miss them in the
-// second.
+// written while the cold tier lacks the run. That matters for a ListState, for which the new run
+// has only the newly appended elements. A read would return those elements twice in the first case,
+// and miss them in the second.
 func (l *List) place(old []*entry, e *entry, s *Snapshot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

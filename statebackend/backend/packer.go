@@ -155,7 +155,9 @@ func (p *Packer) expire() {
 	}
 }
 
-// wait waits until the files are stored, and returns their places.
+// wait waits until the pack with the files of h has been stored, and returns the places of those
+// files. If no pack is written because it would have only one file, wait returns no places and no
+// error, and the caller must upload that file.
 func (h *handover) wait(ctx context.Context, p *Packer) ([]place, error) {
 	select {
 	case <-h.done:

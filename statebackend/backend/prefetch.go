@@ -37,10 +37,14 @@ const (
 	// would often be enough. But with eight runs, the first match is a false positive for one key in
 	// fifteen. If the limit were 1, the read of such a key would have to wait for a block that was not
 	// prefetched.
+	//
+	// Two kinds of files do not count towards the limit: files without a Bloom filter, and files with
+	// entries that add to older values instead of hiding them (run.Index.HasOperands).
 	maxPassed = 2
 	// maxPrefetched is the upper bound for the prefetched bytes that one cold tier keeps. A cold tier
-	// keeps as many prefetched bytes as its block cache may hold, but never more than this. Prefetch
-	// requests return about this many bytes in three seconds.
+	// keeps up to as many prefetched bytes as its block cache may hold, but that limit is at least
+	// minCacheBytes and at most maxPrefetched. At the highest request rate that maxPrefetches allows,
+	// about maxPrefetched bytes arrive in three seconds.
 	maxPrefetched = 32 << 20
 )
 

@@ -13,10 +13,10 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// This file manages the files of a Preloader. Each file is in the preloader's folder and is also
-// linked into the Cache. A restore gets the files from the Cache. From the preloader, it takes only
-// two things that it would otherwise have to compute: the indexes, and the runs that were rewritten
-// for a cold tier.
+// This file manages the files of a Preloader, which are in the preloader's folder. Each file that
+// the preloader has fetched is also linked into the Cache, and a restore gets it from there. From
+// the preloader, the restore takes only two things that it would otherwise have to compute: the
+// indexes, and the runs that were rewritten for a cold tier.
 
 // copyID identifies the local copy of a run. It includes the run's visible key groups
 // (run.Run.Visible), because a copy has only the files of those key groups.
@@ -48,9 +48,10 @@ type fileCopy struct {
 
 // wants reports whether the preloader keeps a local copy of the run e. Usually the preloader copies
 // each run that has files. The exception is a preloader that loads a table for a job without a cold
-// tier. That preloader has all entries in memory, so it copies only the small runs. It must read
-// those runs again to compute the difference to the next checkpoint (delta.go), and the running job
-// may merge and delete them at any time.
+// tier. All its entries are in memory, so the restore needs no files. But to compute the difference
+// to the next checkpoint (delta.go), the preloader may have to read the newest runs again, and the
+// running job may merge and delete those runs at any time. The newest runs are usually small, so
+// this preloader copies only the small runs.
 func (s *Preloader) wants(e *entry) bool {
 	return e.run.Inline == nil && (s.filesOnly() || s.o.Runs.Cold || e.run.Bytes <= mergeNewestBytes)
 }
@@ -152,10 +153,10 @@ func (s *Preloader) bring(ctx context.Context, f *fileCopy) error {
 	}
 	todo.store, todo.pieces, todo.remaining = s.interruptible(todo.store), pieces, &f.remaining
 	if file := todo.file(); s.o.Background && file.PackSize > 0 {
-		// When a remote store opens an object, it downloads the end of the object in advance. The end of
-		// a pack belongs to the pack's last file, and is useless for reading any other file. So this
-		// advance download is limited to the size of the file if it is the last in its pack, and to one
-		// byte otherwise.
+		// The file f is inside a pack. When a remote store opens a pack, it downloads the end of the pack
+		// in advance. Those bytes are useful only if f is the pack's last file, and in that case the
+		// advance download is limited to the size of f. Otherwise it is limited to one byte, the lowest
+		// limit that WithTailLimit accepts.
 		tail := int64(1)
 		if file.Offset+file.Size == file.PackSize {
 			tail = file.Size

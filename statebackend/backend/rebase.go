@@ -263,10 +263,10 @@ func (l *List) mergeNewest(ctx context.Context) (written int64, err error) {
 		young := list[first:]
 		allowed := max(minRuns, maxOverlap-list[:first].Overlap())
 		from, to := young.PlanSmall(allowed, mergeNewestBytes)
-		// A planned merge that begins with a restored run shows that the job was restored recently, and
-		// that no rebase has had time to merge that run. The job's output has been waiting for this
-		// checkpoint since the restore. So the merge is planned again, with only as many runs as the ack
-		// requires.
+		// If the planned merge begins with a restored run, the job was restored recently, and no rebase
+		// has had time to merge that run. The job's output has been waiting for this checkpoint since the
+		// restore, so the merge should be short. It is therefore planned again, with only as many runs as
+		// are needed to bring the overlap within its limit.
 		if from < to && !entries[first+from].own {
 			from, to = young.PlanSmall(allowed, 0)
 		}
@@ -309,19 +309,20 @@ func (l *List) tooLongToStop() bool {
 	return list.Overlap() > 2*maxOverlap || len(list) > maxAckRuns
 }
 
-// mergeNewestBytes limits the optional work of mergeNewest. mergeNewest always merges as many runs
-// as the current ack requires. It adds older runs to the merge only while the total size stays
-// within this limit. Merging this many bytes takes about 0.2 s, and larger merges are left to the
-// rebase. Without the limit, a restored list with gigabytes in runs of equal size would be merged
-// before an ack.
+// mergeNewestBytes limits the optional work of mergeNewest. mergeNewest always merges enough runs
+// to bring the overlap of the ack within its limit. It adds older runs to the merge only while
+// their total size, including the runs already chosen, is at most mergeNewestBytes. Merging this
+// many bytes takes about 0.2 s, and larger merges are left to the rebase. Without mergeNewestBytes,
+// a restored list with gigabytes in runs of equal size would be merged before an ack.
 const mergeNewestBytes = 32 << 20
 
-// minNewRuns applies while the list has pinned or lost runs, which can't be merged. The newer runs
-// that follow them may always have this overlap among themselves in an ack. That holds even if the
-// unmergeable runs alone have an overlap of maxOverlap.
+// minNewRuns is the overlap that an ack always allows among the runs that follow the last pinned or
+// lost run. The runs up to and including that run can't be merged. The newer runs get this
+// allowance even if the unmergeable runs alone have an overlap of maxOverlap.
 const minNewRuns = 2
 
-// maxAckRuns is the greatest number of runs in an ack, whether or not they overlap.
+// maxAckRuns limits the number of runs in an ack, whether or not they overlap. An ack may exceed
+// the limit while pinned or lost runs prevent a merge.
 const maxAckRuns = 2 * maxRuns
 
 // unmergeable returns the number n of runs at the front of the given slice that a snapshot must not

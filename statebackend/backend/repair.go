@@ -101,8 +101,9 @@ func (l *List) merges(e *entry) chan struct{} {
 // meanwhile.
 func (l *List) rewriteLocal(ctx context.Context, e *entry) (*entry, error) {
 	l.mu.Lock()
-	// The merge is given a copy of e instead of e itself. noteDamage ignores runs that are not in the
-	// list, and the copy is not in the list. So if the merge finds damage, the attempt does not fail.
+	// If the merge were given e itself and found damage, noteDamage would record that damage, and the
+	// attempt could fail. But noteDamage ignores runs that are not in the list. So the merge is given
+	// the variable from, which describes the same run but is not in the list.
 	from := &entry{run: e.run, base: e.base, local: e.local}
 	pinned, acked := e.pinned, e.proto()
 	if c := cmp.Or(e.copy.Load(), e.coldCopy()); c != nil {
@@ -122,8 +123,9 @@ func (l *List) rewriteLocal(ctx context.Context, e *entry) (*entry, error) {
 }
 
 // fixed returns the length of the shortest prefix of the list that contains all pinned and all lost
-// runs. The runs in that prefix must not be merged: a pinned run must stay in the acks, and a merge
-// that reads a lost run could fail the attempt. The caller holds mu.
+// runs. A pinned run must not be merged, because it must stay in the acks. A lost run must not be
+// merged, because reading it could fail the attempt. Merges leave out the whole prefix, including
+// the runs in it that are neither pinned nor lost. The caller holds mu.
 func (l *List) fixed() int {
 	for i, e := range slices.Backward(l.mu.entries) {
 		if e.pinned || e.lost {

@@ -162,8 +162,9 @@ func (l *List) listCut(ctx context.Context, s *Snapshot) (runs []*metapb.Run, wr
 	written += rewritten
 	switch {
 	case s.full && s.unrepaired != "":
-		// A lost run could not be written again. If it were merged, the damage would fail the whole
-		// attempt. So only this snapshot fails.
+		// This snapshot has to merge all runs, but one of them is lost and could not be written again. If
+		// the merge read that run, the damage would fail the whole attempt. So the merge is not tried,
+		// and only this snapshot fails.
 		return nil, 0, fmt.Errorf("merge all runs for %v: a run is damaged: %s", s.ID, s.unrepaired)
 	case s.full:
 		n, err := l.mergeAll(ctx)
@@ -224,10 +225,10 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 	l.mu.Lock()
 	pinned := l.pinned() > 0
 	l.mu.Unlock()
-	// A full cut can't replace pinned runs, so its run is appended, and the list has the whole state
-	// once more. A run whose files came from the Cache stays pinned until those files are verified,
-	// which is normally done slowly. They are now verified at full speed, so that the next full cut
-	// can replace the list.
+	// A full cut can't replace pinned runs, so its run is appended, and the list then contains a
+	// second copy of the whole state. A run whose files came from the Cache stays pinned until those
+	// files are verified, which is normally done slowly. unthrottle lets that verification run at full
+	// speed, so that the next full cut can replace the list.
 	if s.Cut.Full() && pinned {
 		l.unthrottle()
 	}

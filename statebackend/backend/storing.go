@@ -86,16 +86,22 @@ func (s *storing) each(entries []*entry, except map[smallFile]bool) error {
 
 // early decides whether the upload of the run of the snapshot sn may begin while that run is still
 // being written. If so, it returns a function that begins the upload of one finished file. It
-// returns nil if the store is local. It also returns nil if the run will be merged before the ack,
-// because the upload would be useless. The caller holds List.change, so that no rebase replaces
-// runs meanwhile.
+// returns nil if the checkpoint storage is a folder in a file system. It also returns nil if the
+// run is likely to be merged before the ack, because the upload would then be useless. The caller
+// holds List.change, so that no rebase replaces runs meanwhile.
 func (s *storing) early(sn *Snapshot) func(run.File) {
 	entries := s.l.copyEntries()
 	n := len(entries)
 	switch {
-	case !objstore.Away(s.l.o.Store), s.l.o.MemoryLimit > 0, n > 0 && sn.full: // the store is local, or all runs will be merged
+	case !objstore.Away(s.l.o.Store), s.l.o.MemoryLimit > 0, n > 0 && sn.full:
+		// The first condition means that the checkpoint storage is a folder in a file system. The other
+		// two mean that all runs will be merged into one: either the job keeps its checkpoints in the
+		// JobManager's memory, or Snapshot.MakeFull was called and the list has older runs.
 		return nil
-	case n > 0 && entries[n-1].run.Inline != nil, runsOf(entries).Overlap() >= maxOverlap, n >= maxAckRuns: // the run will be merged with others
+	case n > 0 && entries[n-1].run.Inline != nil, runsOf(entries).Overlap() >= maxOverlap, n >= maxAckRuns:
+		// If the newest run of the list is inline, addCut merges the new run with it. If the list has
+		// already reached the limit on its overlap or on its length, mergeNewest is likely to merge the
+		// new run.
 		return nil
 	}
 	return s.begin

@@ -107,8 +107,8 @@ func (l *List) deleteUnlisted(ctx context.Context) {
 // stops tracking them.
 func (l *List) takeUnlisted() []string {
 	// A snapshot may upload the first files of its run before the run enters the list, and holds
-	// List.change meanwhile. If takeUnlisted did not wait for that lock, it would take those files for
-	// unused ones.
+	// List.change meanwhile. If takeUnlisted did not wait for that lock, it would find no run with
+	// those files in the list, and would return the files for deletion.
 	l.change.Lock()
 	defer l.change.Unlock()
 	l.mu.Lock()

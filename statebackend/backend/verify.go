@@ -15,9 +15,9 @@ const (
 	// hardly delayed.
 	verifyPause = 2500 * time.Microsecond
 	verifyPiece = 256 << 10
-	// maxPauses limits how much a reader makes up for a pause that lasted longer than requested. Such
-	// a pause counts as several, and the reader skips the next pauses; see pacedReader.ReadAt. One
-	// pause counts as at most maxPauses pauses, which amounts to 100 ms.
+	// maxPauses limits the number of pauses that a pacedReader skips. On a busy host, a pause may last
+	// n times as long as verifyPause. The reader then counts it as n pauses, and skips the next n-1.
+	// The number n is at most maxPauses, which amounts to 100 ms.
 	maxPauses = 40
 )
 

@@ -211,8 +211,9 @@ func (a *Aligner) meet(now time.Duration, ch int, b stream.Barrier, effects []Ef
 		// later barrier of this checkpoint would unblock the channel (I11).
 		return effects, false
 	case a.phase == aligning && b.ID < a.current.ID:
-		// The barrier of a newer checkpoint has already come on another channel, so that channel has
-		// skipped the id of b. The checkpoint of b can't be aligned any more.
+		// The barrier of a newer checkpoint has already come on another channel. Ids increase on each
+		// channel, so the barrier of b's checkpoint will not follow on that channel. The checkpoint of b
+		// can't be aligned any more.
 		return effects, false
 	case a.phase == aligning && b.ID > a.current.ID:
 		// Ids increase on each channel, and b is newer than the current barrier. So the current barrier
@@ -375,9 +376,10 @@ func (a *Aligner) abortCapture(effects []Effect) []Effect {
 
 // cancel ends checkpoint id, and each older checkpoint that still waits for a barrier.
 func (a *Aligner) cancel(id stream.CheckpointID, effects []Effect) []Effect {
-	// The cancellation also ends an older checkpoint. Ids increase on every channel, so the barrier of
-	// that checkpoint can't arrive after the cancellation. If the aligner kept waiting for that
-	// barrier, channels would stay blocked (I11).
+	// The cancellation also ends an older checkpoint that is being aligned or captured. The barrier of
+	// the older checkpoint may still be missing on the channel on which the cancellation has come. Ids
+	// increase on every channel, so that barrier will never arrive there. If the aligner kept waiting
+	// for it, channels would stay blocked (I11).
 	switch {
 	case a.phase == aligning && id >= a.current.ID:
 		effects = a.abort(effects)

@@ -254,10 +254,12 @@ func (c *Core) completeBarrier(f align.Effect) {
 // still emit results that belong before the barrier.
 //
 // Most barriers need not wait for timers and calls. Their snapshots store the pending timers and
-// calls, and the next checkpoint commits the results. A stop barrier or a terminal barrier must
-// wait, because no checkpoint follows it, and so the results would never be published (I27, I28). A
-// barrier that closes a phase of a source must wait too. If it did not, the source would begin its
-// next phase while records of the closed phase were still in flight (I58).
+// calls, and the next checkpoint commits the results. No checkpoint follows a stop barrier or a
+// terminal barrier. If such a barrier did not wait, the results would never be published (I27,
+// I28). The exception is a stop for which the coordinator has sent DeferTimers, because the
+// restored job fires the remaining timers. A barrier that closes a phase of a source must wait too.
+// If it did not, the source would begin its next phase while records of the closed phase were still
+// in flight (I58).
 func (c *Core) tryStart(phase Phase) {
 	if c.waiting == nil {
 		return

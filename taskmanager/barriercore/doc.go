@@ -37,12 +37,12 @@
 //     snapshot does not record how far a hook has got, so a restore would repeat results that have
 //     been committed (I8).
 //   - Three kinds of barriers wait until due timers have fired and asynchronous calls have finished
-//     (Core.tryStart). No later checkpoint would commit the results of those timers and calls in
-//     time (I27, I28, I58). The first kind is the stop barrier, which belongs to the savepoint with
+//     (Core.tryStart). The first kind is the stop barrier, which belongs to the savepoint with
 //     which a job is stopped. The second is the terminal barrier, which is the last barrier of a
 //     job whose input has ended. The third kind closes a phase of a source. For example, a source
 //     may read the rows of a table in one phase, and the table's change log in the next. Such a
-//     phase has nothing to do with the type Phase.
+//     phase has nothing to do with the type Phase. If these barriers did not wait, no later
+//     checkpoint would commit the results of the timers and calls in time (I27, I28, I58).
 //   - Due timers normally fire before the next record is processed, so they delay any barrier that
 //     is queued behind that record. Firing them all can take hours. The delay is therefore limited
 //     to MaxTimerWait if the checkpoint is for a savepoint, an upgrade or a rescale
