@@ -67,14 +67,20 @@ func TestStoreComesFirst(t *testing.T) {
 	}
 }
 
-// A subtask in a long call leaves all records to the other one. That is no skew.
-func TestLongCallIsNoSkew(t *testing.T) {
-	j := Job{State: StateRunning, Vertices: []Vertex{
-		runningVertex(1, "a", KindSource, 0, loadMetrics(.1, .9, 9)),
-		runningVertex(2, "b", KindTransform, 1, loadMetrics(.1, 0, 9), loadMetrics(1, 0, 0)),
-	}}
-	if v := j.Flow(time.Now()).Limit; v.Cause != CauseCode || *v.Subtask != 1 {
-		t.Errorf("%+v", v)
+// A subtask that gets through fewer records than the other one shows no skew, whether it is in a long
+// call or on a slow host.
+func TestSlowSubtaskIsNoSkew(t *testing.T) {
+	for _, c := range []struct {
+		rate float64
+		want string
+	}{{0, CauseCode}, {1, CauseHost}} {
+		j := Job{State: StateRunning, Vertices: []Vertex{
+			runningVertex(1, "a", KindSource, 0, loadMetrics(.1, .9, 9+c.rate)),
+			runningVertex(2, "b", KindTransform, 1, loadMetrics(.1, 0, 9), loadMetrics(1, 0, c.rate)),
+		}}
+		if v := j.Flow(time.Now()).Limit; v.Cause != c.want || *v.Subtask != 1 {
+			t.Errorf("at %v records a second: %+v", c.rate, v)
+		}
 	}
 }
 
@@ -87,17 +93,6 @@ func TestStepsAreNoSlowHost(t *testing.T) {
 		runningVertex(2, "b", KindTransform, 1, loadMetrics(0, 0, 0), emits),
 	}}
 	if v := j.Flow(time.Now()).Limit; v.Cause != CauseCode || !strings.Contains(v.Detail, "many partners") {
-		t.Errorf("%+v", v)
-	}
-}
-
-// A slow host is no skew, although its subtask gets through fewer records than the other one.
-func TestSlowHostIsNoSkew(t *testing.T) {
-	j := Job{State: StateRunning, Vertices: []Vertex{
-		runningVertex(1, "a", KindSource, 0, loadMetrics(.1, .9, 10)),
-		runningVertex(2, "b", KindTransform, 1, loadMetrics(.1, 0, 9), loadMetrics(1, 0, 1)),
-	}}
-	if v := j.Flow(time.Now()).Limit; v.Cause != CauseHost || *v.Subtask != 1 {
 		t.Errorf("%+v", v)
 	}
 }

@@ -49,7 +49,7 @@ type careful struct {
 	batch     wal.Batch
 	immediate bool       // deferred constraints are checked after each statement
 	current   *insertion // the statement for the rows that are being written
-	reordered bool       // the rows come from a replacement, so done is not their number in the batch
+	replacing bool       // the rows come from a replacement, so done is not their number in the batch
 	reloads   bool       // a reload follows the batch, and writes or deletes the row of each key
 
 	open     map[string]openRefusal // by key: the refused rows that no later one has superseded yet
@@ -148,7 +148,7 @@ func (c *careful) some(ctx context.Context, tx *sql.Tx, rows [][]any) error {
 // impossible reports whether the table can't have a row with the one key in rows, whose delete it has refused
 // because of a value. A query tells that from the error of a trigger, which no table of a replacement has.
 func (c *careful) impossible(ctx context.Context, tx *sql.Tx, rows [][]any) bool {
-	if c.reordered {
+	if c.replacing {
 		return true
 	}
 	for i, v := range rows[0] {
@@ -173,7 +173,7 @@ func (c *careful) refuse(ctx context.Context, tx *sql.Tx, row []any, err error) 
 		return nil
 	}
 	key, keyed := c.insert.appendKeys(nil, row)
-	if !keyed || c.reordered { // a replacement has only the last change of each key
+	if !keyed || c.replacing { // a replacement has only the last change of each key
 		return finalError{refused}
 	}
 	c.open[string(key)] = openRefusal{c.done, refused}
@@ -208,7 +208,7 @@ func (c *careful) arguments(rows [][]any) ([]any, error) {
 		for i, v := range row {
 			column := &c.insert.described[i]
 			err := column.check(reflect.ValueOf(v))
-			if err == nil && c.reordered && column.key {
+			if err == nil && c.replacing && column.key {
 				err = column.checkSpelling(c.table, v)
 			}
 			if err != nil {
@@ -260,7 +260,7 @@ func (c *careful) name(ctx context.Context, tx *sql.Tx, row []any, err error) st
 		shown[i] = fmt.Sprintf("%s = %.80s", c.columns[k], userdata.Of(rawrecord.Value(nil, row[k])))
 	}
 	text := fmt.Sprintf("row %d of %d (%s)", c.done, c.batch.Records, strings.Join(shown, ", "))
-	if c.reordered {
+	if c.replacing {
 		text = "the row with " + strings.Join(shown, ", ")
 	}
 	if c.current.deletes {

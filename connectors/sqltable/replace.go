@@ -109,7 +109,7 @@ func (r *replacement) run(ctx context.Context, tx *sql.Tx, members []*member) er
 func (r *replacement) replace(ctx context.Context, tx *sql.Tx, members []*member) (err error) {
 	r.parts = map[*member]*part{}
 	for _, m := range members {
-		p := &part{careful: careful{target: m.target, batch: r.batch, current: m.target.remove, reordered: true}, active: true}
+		p := &part{careful: careful{target: m.target, batch: r.batch, current: m.target.remove, replacing: true}, active: true}
 		if r.batch.Records > maxRows { // a load has nothing to delete
 			if p.active, err = m.hasRows(ctx, tx); err != nil {
 				return err
