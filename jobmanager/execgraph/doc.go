@@ -12,9 +12,10 @@
 //
 // A TaskManager is the daemon on a host, and a worker is the process that runs the job's subtasks
 // there. The leader's slot pool grants the job slots on TaskManagers, and subtask i of every vertex
-// runs in slot i. A standby copy is a copy of a slot's state files on another TaskManager. A region
-// is a connected component of the job graph and consists of whole vertices. Its subtasks exchange
-// records, so they start, fail and restart together, while other regions keep running.
+// runs in slot i. A standby copy is a copy of a slot's state files on another TaskManager. In an
+// upgrade, a job hands its state over to a new job, its successor. A region is a connected
+// component of the job graph and consists of whole vertices. Its subtasks exchange records, so they
+// start, fail and restart together, while other regions keep running.
 //
 // Each deployment of a region gets a new incarnation number and a new attempt id. The attempt id
 // (job.Attempt) consists of the leader's epoch and a counter. One run of a subtask is called an

@@ -219,10 +219,10 @@ func (s *step) joinsIncident(r *region) bool {
 		(endsAt(r.cause, in.cause, in.lost) || endsAt(in.cause, r.cause, r.lost)) && apart < linkWindow
 }
 
-// endsAt reports whether two failures, the parameters link and other, involve the same TaskManager.
-// The first failure must be a failed data connection. The second must be a failed connection too,
-// or the loss of a process. The caller indicates such a loss with the parameter lost. A failed
-// connection involves the TaskManagers at both of its ends.
+// endsAt reports whether a failed data connection has one of its ends at the TaskManager of another
+// failure. The result is false if the parameter link is no failed connection. It is also false
+// unless the other failure is a failed connection too, or the loss of a process, which the caller
+// indicates with the parameter lost.
 func endsAt(link, other Failure, lost bool) bool {
 	if link.Peer == "" || other.Peer == "" && !lost {
 		return false

@@ -164,8 +164,9 @@ func (s *step) advanceRescale() {
 func (s *step) prepareRescale() {
 	c := &s.change
 	if c.handOver && (!s.allRunning() || !c.retryAt.IsZero() || !s.now.Before(c.deadline)) {
-		// The hand-over can't be prepared: a region is not running, a worker has failed to start, or the
-		// deadline has passed. The successor job gets its slots and workers when it starts instead.
+		// The slots for the new job of an upgrade can't be prepared in advance: a region is not running,
+		// a worker has failed to start, or the deadline has passed. The new job will request its own
+		// slots and workers when it starts.
 		s.abandonChange()
 		return
 	}

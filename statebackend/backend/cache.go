@@ -225,9 +225,10 @@ func (c *Cache) has(k *keptCopy) bool {
 }
 
 // KeepPreloaded makes the cache keep the preloaded files even after their preloaders have released
-// them, as if a restore had used the files. The worker calls it before a restore. The restored
-// subtasks may have other key groups than any preloader, and can then find the files only in the
-// cache. The worker also calls it before it ends, so that the next worker finds the files.
+// them. The files stay until a newer checkpoint completes. The worker calls it before a restore.
+// The restored subtasks may have other key groups than any preloader, and can then find the files
+// only in the cache. A worker that is about to end calls the method too, so that the next worker
+// finds the files.
 func (c *Cache) KeepPreloaded() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

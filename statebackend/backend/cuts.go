@@ -103,9 +103,9 @@ func (c *Cuts) Resolve() {
 // first is the number of the first of these bundles, and the result says how many bundles were
 // covered. The written entries are then clean, and may leave memory.
 //
-// Evict must not be called while Cuts.Busy is true, that is, while the cut of a snapshot may still
-// be being written. If it were, the run of that cut could enter the list after the eviction run,
-// and the cut's older values would hide the newer values of the eviction run (I38).
+// Evict must not be called while Cuts.Busy is true, because the cut of a snapshot may then not be
+// in the list yet. If the run of that cut entered the list after the eviction run, the cut's older
+// values would hide the newer values of the eviction run (I38).
 func (c *Cuts) Evict(ctx context.Context, first int) (bundles int, err error) {
 	cut, bundles := c.store.CutBundles(first, evictEntries)
 	if err := c.list.add(ctx, cut); err != nil {

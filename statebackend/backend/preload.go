@@ -141,8 +141,8 @@ func (s *Preloader) prepare(from []statebackend.Restored) (runs []*entry, missin
 	return runs, missing, nil
 }
 
-// Preload loads the state that Backend.Restore would restore if it were given the same parameter
-// from. The parameter budget is the memory for the table in bytes, or 0 for no limit. After an
+// Preload loads the state in the given runs, which is the state that Backend.Restore would restore
+// from them. The parameter budget is the memory for the table in bytes, or 0 for no limit. After an
 // error the preloader may have lost its table, but it keeps the files that have arrived. Preload
 // may then be called again.
 func (s *Preloader) Preload(ctx context.Context, from []statebackend.Restored, budget int64) error {

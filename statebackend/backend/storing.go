@@ -9,8 +9,8 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// storers is the number of files that a list uploads at the same time. Parallel uploads hide the
-// latency of a remote store.
+// storers is the number of files that a list uploads at the same time for one ack. Parallel uploads
+// hide the latency of a remote store.
 const storers = 4
 
 // storing uploads files for one ack. The first error ends all uploads.

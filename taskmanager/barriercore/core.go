@@ -175,9 +175,10 @@ func (c *Core) receive(e Event) {
 
 // resume passes the delayed barriers to the aligner once the end-of-input hooks have run.
 //
-// One of these barriers may become the waiting barrier and cause an AskReady effect. resume then
-// returns early, and Step calls it again when ReadyKnown arrives. If resume continued instead, the
-// next delayed barrier would replace the waiting one, whose checkpoint would never start.
+// One of these barriers may have to wait for timers or asynchronous calls. The core then asks the
+// shell whether those have finished (AskReady). The remaining barriers stay delayed until the shell
+// has responded (ReadyKnown). Otherwise the next delayed barrier would replace the waiting one,
+// whose checkpoint would never start.
 func (c *Core) resume(phase Phase) {
 	for phase != Ending && len(c.delayed) > 0 && !c.asks() {
 		d := c.delayed[0]
@@ -239,9 +240,9 @@ func (c *Core) completeBarrier(f align.Effect) {
 	start := Effect{Kind: Start, Barrier: b, StartDelay: f.StartDelay, Alignment: f.Alignment}
 	waits := b.Kind == stream.TerminalBarrier || b.Kind == stream.StopBarrier || b.ClosesPhase
 	// The coordinator never lets a terminal barrier, a stop barrier or a barrier that closes a
-	// source's phase overtake records. If such a barrier has overtaken records anyway, its checkpoint
-	// can't wait. The aligner's Capture effects follow in this same step, and the shell must get the
-	// Start before them.
+	// source's phase overtake records. The test for a capture is therefore only defensive. A
+	// checkpoint with a capture could not wait, because the aligner's Capture effects follow in this
+	// same step, and the shell must get the Start before them.
 	if !waits || c.aligner.Capturing() == b.ID {
 		c.start(start)
 		return
