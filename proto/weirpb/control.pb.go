@@ -1684,7 +1684,7 @@ type RegisterTaskManager struct {
 	ClusterId       string                 `protobuf:"bytes,8,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Local           bool                   `protobuf:"varint,9,opt,name=local,proto3" json:"local,omitempty"`                                 // workers are objects of this process (local mode)
 	MemoryBytes     uint64                 `protobuf:"varint,10,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"` // taskmanager.memory.process.size
-	Machine         string                 `protobuf:"bytes,11,opt,name=machine,proto3" json:"machine,omitempty"`                             // internal/machine.ID, which tells hosts apart
+	Machine         string                 `protobuf:"bytes,11,opt,name=machine,proto3" json:"machine,omitempty"`                             // machine.ID, which tells hosts apart
 	// Time since the stream to the previous leader ended, or 0 if there was none. Informational only.
 	LeaderlessMs uint64          `protobuf:"varint,12,opt,name=leaderless_ms,json=leaderlessMs,proto3" json:"leaderless_ms,omitempty"`
 	Exited       []*WorkerExited `protobuf:"bytes,13,rep,name=exited,proto3" json:"exited,omitempty"` // worker exits that no leader has been notified of
