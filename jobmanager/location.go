@@ -89,10 +89,11 @@ func hasObjects(ctx context.Context, folder string) (bool, error) {
 		return false, err
 	}
 	defer objstore.Close(store)
-	for _, err := range store.List(ctx, "") {
-		return err == nil, err
+	empty, err := objstore.IsEmpty(ctx, store)
+	if err != nil {
+		return false, err
 	}
-	return false, nil
+	return !empty, nil
 }
 
 // checkLocation runs before the process campaigns, and warns if it would hold the jobs.
