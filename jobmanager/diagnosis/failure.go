@@ -151,6 +151,7 @@ func (c *Core) notePlace(place string, at Attempt) (again bool) {
 	if !at.Running.IsZero() {
 		ran = c.now.Sub(at.Running)
 	}
+	c.failedAt = c.now
 	s.SpanMs = min(ran, c.now.Sub(c.checkpointed)).Milliseconds()
 	// The cause may be in state and wait for some time after each restart, as the records in a join wait
 	// until a quiet input counts as idle. Checkpoints in between don't bring such a failure nearer.

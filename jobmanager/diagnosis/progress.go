@@ -108,8 +108,11 @@ func (c *Core) endsAt() time.Time {
 
 func (c *Core) checkpointCompleted(e CheckpointCompleted) {
 	c.checkpointed, c.expired, c.stalled = e.TriggeredAt, 0, false
-	if e.TriggeredAt.Before(c.deployedAt) {
-		return // it is of the attempt that has failed
+	// A checkpoint whose acknowledgements are all in can complete after a failure, and even after the
+	// next deployment. Its barriers were ahead of the failure, so it does not show that the job has
+	// passed that place.
+	if e.TriggeredAt.Before(c.deployedAt) || !e.TriggeredAt.After(c.failedAt) {
+		return
 	}
 	switch s := c.state; {
 	case !s.Careful:
