@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// patience is the timeout for each wait. It is much longer than any of them takes. When
+	// waitTimeout is the timeout for each wait. It is much longer than any of them takes. When
 	// it expires, the test fails with the state of the job.
-	patience = 2 * time.Minute
+	waitTimeout = 2 * time.Minute
 	// pollInterval is the time between two looks at the job's state while waiting.
 	pollInterval = 2 * time.Millisecond
 )
@@ -148,7 +148,7 @@ func run(t testing.TB, build func(*weir.Env) error, opts []Option) (*Job, error)
 }
 
 func (j *Job) context() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(j.t.Context(), patience)
+	return context.WithTimeout(j.t.Context(), waitTimeout)
 }
 
 // view returns the JobManager's view of the job.
@@ -184,7 +184,7 @@ func (j *Job) await(what string, mayEnd bool, done func(*api.Job) bool) *api.Job
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			j.t.Fatalf("wait for %s: not within %v: %s", what, patience, describe(v))
+			j.t.Fatalf("wait for %s: not within %v: %s", what, waitTimeout, describe(v))
 		}
 	}
 }

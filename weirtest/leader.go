@@ -66,7 +66,7 @@ func (j *Job) awaitTakeover() {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			j.t.Fatalf("wait for the new leader: not within %v: %v", patience, err)
+			j.t.Fatalf("wait for the new leader: not within %v: %v", waitTimeout, err)
 		}
 	}
 }

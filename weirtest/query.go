@@ -32,7 +32,7 @@ func (j *Job) Query(uid, state, key string) string {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			j.t.Fatalf("ask for state %q of %q: no response within %v: %v", state, uid, patience, err)
+			j.t.Fatalf("ask for state %q of %q: no response within %v: %v", state, uid, waitTimeout, err)
 		}
 	}
 }

@@ -146,7 +146,7 @@ func (j *Job) operation(what string, start func(ctx context.Context) (trigger st
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			j.t.Fatalf("%s: not within %v: %s", what, patience, describe(j.view(context.WithoutCancel(ctx))))
+			j.t.Fatalf("%s: not within %v: %s", what, waitTimeout, describe(j.view(context.WithoutCancel(ctx))))
 		}
 	}
 }

@@ -65,100 +65,100 @@ func pathKey(path string) uint64 {
 	return h.Sum64() &^ forgottenKeys
 }
 
-func (a *keyedFiles) open(store connector.KeyedState) {
-	a.store = store
-	a.owner = rand.Uint32() >> 1 // a restore replaces it
-	a.present.files = map[uint64]presentFile{}
-	a.present.marks = map[uint64]int{}
-	a.missing = map[int64]missingFiles{}
+func (k *keyedFiles) open(store connector.KeyedState) {
+	k.store = store
+	k.owner = rand.Uint32() >> 1 // a restore replaces it
+	k.present.files = map[uint64]presentFile{}
+	k.present.marks = map[uint64]int{}
+	k.missing = map[int64]missingFiles{}
 }
 
 // storeKey converts a key to that in store, and back.
-func (a *keyedFiles) storeKey(key uint64) uint64 { return key ^ uint64(a.owner)<<32 }
+func (k *keyedFiles) storeKey(key uint64) uint64 { return key ^ uint64(k.owner)<<32 }
 
 // err returns the first error of the store. After one, files may wrongly seem unknown.
-func (a *keyedFiles) err() error {
-	if a.store == nil || a.store.Err() == nil {
+func (k *keyedFiles) err() error {
+	if k.store == nil || k.store.Err() == nil {
 		return nil
 	}
-	return fmt.Errorf("access the files that Watch has found: %w", a.store.Err())
+	return fmt.Errorf("access the files that Watch has found: %w", k.store.Err())
 }
 
 // load checks the restored entries against total, and builds the indexes. It takes the forgotten files
 // out, because a restore may change them.
-func (a *keyedFiles) load() (forgotten []pathFile, err error) {
-	if a.total.count == 0 {
+func (k *keyedFiles) load() (forgotten []pathFile, err error) {
+	if k.total.count == 0 {
 		return nil, nil
 	}
-	if a.store == nil {
+	if k.store == nil {
 		return nil, operator.Fatal(errors.New("the files that Watch has found are in the state \"archive\", which the source has not " +
 			"got, so they would be read twice: start from a snapshot with that state, and let a wrapper make the enumerator in NewEnumerator"))
 	}
 	var found entrySum
 	byKey := map[uint64]pathFile{}
-	a.each(func(key uint64, value []byte, path string, known []knownFile) {
+	k.each(func(key uint64, value []byte, path string, known []knownFile) {
 		found.add(key, value)
 		if key >= forgottenKeys {
 			byKey[key] = pathFile{path, known[0]}
 			return
 		}
-		a.present.add(key, path, known)
-		a.countMissing(key, known, 1)
+		k.present.add(key, path, known)
+		k.countMissing(key, known, 1)
 	})
-	if err := a.err(); err != nil {
+	if err := k.err(); err != nil {
 		return nil, err
 	}
-	if found != a.total {
+	if found != k.total {
 		return nil, operator.Fatal(fmt.Errorf("the state \"archive\" with the files that Watch has found was changed or has lost entries "+
 			"(it has %d of %d), so files could be read twice: start from another snapshot, or give the source another uid to begin "+
-			"with all files", found.count, a.total.count))
+			"with all files", found.count, k.total.count))
 	}
 	for _, key := range slices.Sorted(maps.Keys(byKey)) {
 		forgotten = append(forgotten, byKey[key])
-		a.delete(key)
+		k.delete(key)
 	}
 	return forgotten, nil
 }
 
 // each calls f for all entries. f must not keep known, nor use the store.
-func (a *keyedFiles) each(f func(key uint64, value []byte, path string, known []knownFile)) {
-	if a.total.count == 0 {
+func (k *keyedFiles) each(f func(key uint64, value []byte, path string, known []knownFile)) {
+	if k.total.count == 0 {
 		return
 	}
 	room := make([]knownFile, 0, maxSameName)
-	a.store.Each(func(key uint64, value []byte) {
-		if path, known := decodeEntry(room, a.owner, value); path != "" {
-			f(a.storeKey(key), value, path, known)
+	k.store.Each(func(key uint64, value []byte) {
+		if path, known := decodeEntry(room, k.owner, value); path != "" {
+			f(k.storeKey(key), value, path, known)
 		}
 	})
 }
 
 // get returns the entry with a key. path is "" if there is none.
-func (a *keyedFiles) get(key uint64) (path string, known []knownFile) {
-	if a.total.count == 0 {
+func (k *keyedFiles) get(key uint64) (path string, known []knownFile) {
+	if k.total.count == 0 {
 		return "", nil
 	}
-	return decodeEntry(nil, a.owner, a.store.Get(a.storeKey(key)))
+	return decodeEntry(nil, k.owner, k.store.Get(k.storeKey(key)))
 }
 
 // add stores the files of a path, of which at most one is expected. It returns false if another
 // path has the same key.
-func (a *keyedFiles) add(path string, known []knownFile) bool {
+func (k *keyedFiles) add(path string, known []knownFile) bool {
 	key := pathKey(path)
-	if a.store.Get(a.storeKey(key)) != nil {
+	if k.store.Get(k.storeKey(key)) != nil {
 		return false
 	}
-	a.put(key, path, known)
-	a.present.add(key, path, known)
-	a.countMissing(key, known, 1)
+	k.put(key, path, known)
+	k.present.add(key, path, known)
+	k.countMissing(key, known, 1)
 	return true
 }
 
 // remove takes out the files that get has returned for a key, and gives them their mark.
-func (a *keyedFiles) remove(key uint64, known []knownFile) {
-	a.delete(key)
-	a.countMissing(key, known, -1)
-	look := a.present.remove(key)
+func (k *keyedFiles) remove(key uint64, known []knownFile) {
+	k.delete(key)
+	k.countMissing(key, known, -1)
+	look := k.present.remove(key)
 	for i := range known {
 		if known[i].expected() {
 			known[i].look = look
@@ -166,46 +166,46 @@ func (a *keyedFiles) remove(key uint64, known []knownFile) {
 	}
 }
 
-func (a *keyedFiles) put(key uint64, path string, known []knownFile) {
-	a.buf = appendEntry(a.buf[:0], a.owner, path, known)
-	a.store.Put(a.storeKey(key), a.buf)
-	a.total.add(key, a.buf)
+func (k *keyedFiles) put(key uint64, path string, known []knownFile) {
+	k.buf = appendEntry(k.buf[:0], k.owner, path, known)
+	k.store.Put(k.storeKey(key), k.buf)
+	k.total.add(key, k.buf)
 }
 
-func (a *keyedFiles) delete(key uint64) {
-	a.total.remove(key, a.store.Get(a.storeKey(key)))
-	a.store.Delete(a.storeKey(key))
+func (k *keyedFiles) delete(key uint64) {
+	k.total.remove(key, k.store.Get(k.storeKey(key)))
+	k.store.Delete(k.storeKey(key))
 }
 
 // clear deletes all entries, for a source that no longer watches.
-func (a *keyedFiles) clear() {
+func (k *keyedFiles) clear() {
 	var keys []uint64
-	a.each(func(key uint64, _ []byte, _ string, _ []knownFile) { keys = append(keys, key) })
+	k.each(func(key uint64, _ []byte, _ string, _ []knownFile) { keys = append(keys, key) })
 	for _, key := range keys {
-		a.store.Delete(a.storeKey(key))
+		k.store.Delete(k.storeKey(key))
 	}
-	*a = keyedFiles{}
+	*k = keyedFiles{}
 }
 
 // countMissing updates the index of missing files. change is 1 for a new entry, and -1 for a removed one.
-func (a *keyedFiles) countMissing(key uint64, known []knownFile, change int) {
+func (k *keyedFiles) countMissing(key uint64, known []knownFile, change int) {
 	for i := range known {
-		k := &known[i]
-		if k.gone == 0 || k.aside || k.inherited && !k.missingObject() {
+		file := &known[i]
+		if file.gone == 0 || file.aside || file.inherited && !file.missingObject() {
 			continue
 		}
-		group := a.missing[k.gone]
+		group := k.missing[file.gone]
 		group.files += change
-		if k.missingObject() {
+		if file.missingObject() {
 			group.objects += change
-			a.objects += change
+			k.objects += change
 		}
-		if change > 0 && !k.inherited {
+		if change > 0 && !file.inherited {
 			group.addKey(key)
 		}
-		a.missing[k.gone] = group
+		k.missing[file.gone] = group
 		if group.files == 0 {
-			delete(a.missing, k.gone)
+			delete(k.missing, file.gone)
 		}
 	}
 }
@@ -221,30 +221,30 @@ func (g *missingFiles) addKey(key uint64) {
 
 // missingSince removes from the index, and returns, the keys of the files that went missing at the wanted
 // times. The caller must take their entries out of the keyed state.
-func (a *keyedFiles) missingSince(wanted func(gone int64) bool) (keys []uint64) {
-	for gone, group := range a.missing {
+func (k *keyedFiles) missingSince(wanted func(gone int64) bool) (keys []uint64) {
+	for gone, group := range k.missing {
 		if wanted(gone) {
 			keys = append(keys, group.keys...)
 			group.keys = nil
-			a.missing[gone] = group
+			k.missing[gone] = group
 		}
 	}
 	return keys
 }
 
 // addForgotten stores the files of memory.forgotten that are not spilled yet.
-func (a *keyedFiles) addForgotten(all []pathFile) {
-	for _, f := range all[a.forgotten:] {
-		a.put(forgottenKeys+a.dropped+uint64(a.forgotten), f.path, []knownFile{f.knownFile})
-		a.forgotten++
+func (k *keyedFiles) addForgotten(all []pathFile) {
+	for _, f := range all[k.forgotten:] {
+		k.put(forgottenKeys+k.dropped+uint64(k.forgotten), f.path, []knownFile{f.knownFile})
+		k.forgotten++
 	}
 }
 
 // dropForgotten is called when the first n files of memory.forgotten are dropped.
-func (a *keyedFiles) dropForgotten(n int) {
-	for range min(n, a.forgotten) {
-		a.delete(forgottenKeys + a.dropped)
-		a.dropped++
-		a.forgotten--
+func (k *keyedFiles) dropForgotten(n int) {
+	for range min(n, k.forgotten) {
+		k.delete(forgottenKeys + k.dropped)
+		k.dropped++
+		k.forgotten--
 	}
 }

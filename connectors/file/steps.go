@@ -31,40 +31,40 @@ type stepper struct {
 	budget int // number of iterations that are left in this step
 }
 
-func (p *stepper) running() bool { return p.next != nil }
+func (s *stepper) running() bool { return s.next != nil }
 
 // start makes f the function that step runs.
-func (p *stepper) start(f func()) {
-	p.next, p.stop = iter.Pull(func(yield func(struct{}) bool) {
-		p.yield = yield
+func (s *stepper) start(f func()) {
+	s.next, s.stop = iter.Pull(func(yield func(struct{}) bool) {
+		s.yield = yield
 		f()
 	})
 }
 
 // step continues the function for stepFiles iterations of upTo, or to its end.
-func (p *stepper) step() {
-	p.budget = stepFiles
-	if _, more := p.next(); !more {
-		*p = stepper{}
+func (s *stepper) step() {
+	s.budget = stepFiles
+	if _, more := s.next(); !more {
+		*s = stepper{}
 	}
 }
 
 // abandon lets the function skip the rest of its loops. No snapshot may follow.
-func (p *stepper) abandon() {
-	if p.running() {
-		p.stop()
+func (s *stepper) abandon() {
+	if s.running() {
+		s.stop()
 	}
 }
 
 // upTo returns the numbers below n. A step may end before each, and a snapshot may then spill the
 // working set.
-func (p *stepper) upTo(n int) iter.Seq[int] {
+func (s *stepper) upTo(n int) iter.Seq[int] {
 	return func(body func(int) bool) {
 		for i := range n {
-			if p.running() && p.budget <= 0 && !p.yield(struct{}{}) {
+			if s.running() && s.budget <= 0 && !s.yield(struct{}{}) {
 				return
 			}
-			p.budget--
+			s.budget--
 			if !body(i) {
 				return
 			}

@@ -223,9 +223,9 @@ func (f *followed) next(rt *operator.Runtime, err error, now time.Time) (after t
 		err = fmt.Errorf("read events of %s: %w", f.URL, err)
 	}
 	no, refused := errors.AsType[*refusal](err)
-	patience := refusalTime
+	retryTimeout := refusalTime
 	if refused {
-		after, patience = no.after, no.patience(refusalTime)
+		after, retryTimeout = no.after, no.retryTimeout(refusalTime)
 	}
 	passes := !refused || no.outlook == passing
 	switch {
@@ -236,7 +236,7 @@ func (f *followed) next(rt *operator.Runtime, err error, now time.Time) (after t
 	case f.known && f.refuses.IsZero():
 		f.refuses = now
 		return after, nil
-	case f.known && now.Sub(f.refuses) < patience:
+	case f.known && now.Sub(f.refuses) < retryTimeout:
 		return after, nil
 	case !f.known && refused && no.outlook >= staying:
 		return 0, rt.Refused(err, false)

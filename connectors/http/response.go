@@ -25,8 +25,8 @@ type refusal struct {
 
 func (r *refusal) Unwrap() error { return r.error }
 
-// patience returns how long the request may be repeated, given the usual time.
-func (r *refusal) patience(usual time.Duration) time.Duration {
+// retryTimeout returns how long the request may be repeated, given the usual time.
+func (r *refusal) retryTimeout(usual time.Duration) time.Duration {
 	if r.login {
 		return loginTime
 	}

@@ -146,8 +146,8 @@ func (p *poster[T]) flush() error {
 		case !refused || no.outlook != staying:
 		case refuses.IsZero():
 			refuses, err = time.Now(), rt.Refused(err, p.known)
-		case time.Since(refuses) >= no.patience(postTime): // also with Retry-After: the next attempt has fresh secrets
-			return fmt.Errorf("no success in %v: %w", no.patience(postTime), err)
+		case time.Since(refuses) >= no.retryTimeout(postTime): // also with Retry-After: the next attempt has fresh secrets
+			return fmt.Errorf("no success in %v: %w", no.retryTimeout(postTime), err)
 		}
 		if operator.IsFatal(err) {
 			return err

@@ -91,7 +91,7 @@ package kafka
 // # On a copy
 //
 // With operator.Runtime.OnCopy, the source checks that its offsets mean the same on these brokers;
-// see copied.go. The sink keeps the offsets of its output in a ledger (ledger.go, bookkeeper.go), and
+// see copied.go. The sink keeps the offsets of its output in a ledger (ledger.go, ledgerupdater.go), and
 // compares them with the brokers (output.go). It asks what has become of the restored transactions
 // (target.go), commits the open ones, and aborts the others of its predecessors (recovery.go). A
 // drill drops them instead, and refuses the topics in the ledger (drill.go).

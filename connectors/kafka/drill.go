@@ -46,7 +46,7 @@ func (w *writer[T]) checkDrill(client *kgo.Client, topic string) error {
 
 // isProduction reports whether the state of the original job has the topic.
 func (w *writer[T]) isProduction(topic topicIdentity) bool {
-	if slices.Contains(w.books.Production, topic) {
+	if slices.Contains(w.updater.Production, topic) {
 		return true
 	}
 	// A sink of changes has the id even in a snapshot without a ledger.
@@ -58,9 +58,9 @@ func (w *writer[T]) isProduction(topic topicIdentity) bool {
 // snapshot does not have all topics of the original job.
 func (w *writer[T]) warnOfProduction(client *kgo.Client, topic string) error {
 	rt := w.setup.Runtime()
-	b := w.books
-	unknown := b.Late && (len(b.Production) == 0 || topic != w.topic)
-	mirror := slices.ContainsFunc(b.Production, func(t topicIdentity) bool { return strings.HasSuffix("."+topic, "."+t.Name) })
+	u := w.updater
+	unknown := u.Late && (len(u.Production) == 0 || topic != w.topic)
+	mirror := slices.ContainsFunc(u.Production, func(t topicIdentity) bool { return strings.HasSuffix("."+topic, "."+t.Name) })
 	if !unknown && !mirror || topic == w.topic && rt.Subtask > 0 {
 		return nil
 	}

@@ -29,7 +29,7 @@ func TestUniteLedgers(t *testing.T) {
 }
 
 func TestLedgerForgets(t *testing.T) {
-	var b bookkeeper
+	var b ledgerUpdater
 	for i := range 1000 {
 		b.topic(fmt.Sprint(i)).At = time.Unix(int64(i), 0)
 		b.noteCommit(prepared{Name: fmt.Sprint(i)}, 1)

@@ -52,7 +52,7 @@ func (w *writer[T]) CheckTarget() (lacks string, err error) {
 		return "", err
 	}
 	defer client.Close()
-	l := uniteLedgers(w.books.list.Get())
+	l := uniteLedgers(w.updater.list.Get())
 	c, err := compareOutput(s, client, l.Topics)
 	switch {
 	case err != nil:
@@ -69,14 +69,14 @@ func (w *writer[T]) CheckTarget() (lacks string, err error) {
 // means that the brokers run on an older copy of their data.
 func (w *writer[T]) openOutput(client *kgo.Client) (behind bool, err error) {
 	rt := w.setup.Runtime()
-	b := w.books
-	b.restore(rt)
+	u := w.updater
+	u.restore(rt)
 	if rt.OnCopy && !rt.Drill {
-		c, err := compareOutput(w.session, client, b.Topics)
+		c, err := compareOutput(w.session, client, u.Topics)
 		if err != nil {
 			return false, err
 		}
-		if rt.Subtask == 0 && b.blank() {
+		if rt.Subtask == 0 && u.blank() {
 			c.doubts = append(c.doubts, noOffsets)
 		}
 		if c.lacks() != "" {
@@ -88,11 +88,11 @@ func (w *writer[T]) openOutput(client *kgo.Client) (behind bool, err error) {
 		for _, reason := range c.deleted {
 			rt.Log.Warn("a topic of the sink is not checked", "reason", reason)
 		}
-		b.Topics = c.confirmed
+		u.Topics = c.confirmed
 		behind = len(c.behind) > 0
 	}
 	if w.topic != "" {
-		b.topic(w.topic) // a drill must recognize it even if the sink has had no records
+		u.topic(w.topic) // a drill must recognize it even if the sink has had no records
 	}
 	return behind, w.checkDrill(client, w.topic)
 }

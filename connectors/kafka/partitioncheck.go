@@ -116,49 +116,49 @@ func widen[K comparable](spans map[K]span, key K, s span) {
 
 // observe notes fetched records if there is a misplaced record among them. The fetcher's goroutine
 // calls it.
-func (a *partitionChecker) observe(ctx context.Context, p partition, records []*kgo.Record) {
-	n := a.counts[p.topic]
+func (c *partitionChecker) observe(ctx context.Context, p partition, records []*kgo.Record) {
+	n := c.counts[p.topic]
 	if n == 0 {
 		ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
 		defer cancel()
-		topics, _ := kadm.NewClient(a.f.client).ListTopics(ctx, p.topic) // after an error the records are noted
+		topics, _ := kadm.NewClient(c.f.client).ListTopics(ctx, p.topic) // after an error the records are noted
 		n = len(topics[p.topic].Partitions)
-		a.counts[p.topic] = n
+		c.counts[p.topic] = n
 	}
 	if n == 1 || n > 1 && !slices.ContainsFunc(records, func(r *kgo.Record) bool { return isMisplaced(r, n) }) {
 		return
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	widen(a.misplaced, p, span{records[0].Offset, records[len(records)-1].Offset + 1})
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	widen(c.misplaced, p, span{records[0].Offset, records[len(records)-1].Offset + 1})
 }
 
 // delaysEnd reports whether a reader that has read all its records should wait for the search.
-func (a *partitionChecker) delaysEnd(now time.Time) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.deadline.IsZero() {
-		a.deadline = now.Add(checkerBurst)
-		a.wake <- struct{}{}
+func (c *partitionChecker) delaysEnd(now time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.deadline.IsZero() {
+		c.deadline = now.Add(checkerBurst)
+		c.wake <- struct{}{}
 	}
-	return (a.busy || len(a.misplaced) > 0 || len(a.restored) > 0) && now.Before(a.deadline)
+	return (c.busy || len(c.misplaced) > 0 || len(c.restored) > 0) && now.Before(c.deadline)
 }
 
 // run makes rounds over the topics until ctx is done.
-func (a *partitionChecker) run(ctx context.Context) {
-	defer a.disconnect()
+func (c *partitionChecker) run(ctx context.Context) {
+	defer c.disconnect()
 	ending := false
 	for ctx.Err() == nil {
-		a.takeNotes()
+		c.takeNotes()
 		busy := false
-		for name, t := range a.topics {
+		for name, t := range c.topics {
 			searches := t.pending()
 			if searches && time.Now().Before(t.resumeAt) && !ending {
 				busy = true
 				continue
 			}
-			if err := a.round(ctx, name, t); err != nil && ctx.Err() == nil {
-				a.f.c.Log.Debug("search for keys in two partitions; retrying", "topic", name, "error", err)
+			if err := c.round(ctx, name, t); err != nil && ctx.Err() == nil {
+				c.f.c.Log.Debug("search for keys in two partitions; retrying", "topic", name, "error", err)
 			}
 			if searches && !t.pending() {
 				t.pause = min(max(2*t.pause, checkerEvery), checkerMaxPause)
@@ -166,51 +166,51 @@ func (a *partitionChecker) run(ctx context.Context) {
 			}
 			busy = busy || t.pending()
 		}
-		if !slices.ContainsFunc(slices.Collect(maps.Values(a.topics)), (*topicCheck).active) {
-			a.disconnect()
+		if !slices.ContainsFunc(slices.Collect(maps.Values(c.topics)), (*topicCheck).active) {
+			c.disconnect()
 		}
-		a.mu.Lock()
-		a.busy = busy
-		a.mu.Unlock()
-		a.f.notify()
+		c.mu.Lock()
+		c.busy = busy
+		c.mu.Unlock()
+		c.f.notify()
 		select {
 		case <-ctx.Done():
-		case <-a.wake:
+		case <-c.wake:
 			ending = true
 		case <-time.After(checkerEvery):
 		}
 	}
 }
 
-func (a *partitionChecker) disconnect() {
-	if a.client != nil {
-		a.client.Close()
-		a.client = nil
+func (c *partitionChecker) disconnect() {
+	if c.client != nil {
+		c.client.Close()
+		c.client = nil
 	}
 }
 
-// takeNotes moves the notes of the fetcher into a.topics.
-func (a *partitionChecker) takeNotes() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for p, s := range a.misplaced {
-		widen(a.topic(p.topic).misplaced, p.number, s)
+// takeNotes moves the notes of the fetcher into c.topics.
+func (c *partitionChecker) takeNotes() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for p, s := range c.misplaced {
+		widen(c.topic(p.topic).misplaced, p.number, s)
 	}
-	for p, next := range a.restored {
-		a.topic(p.topic).restored[p.number] = next
+	for p, next := range c.restored {
+		c.topic(p.topic).restored[p.number] = next
 	}
-	clear(a.misplaced)
-	clear(a.restored)
-	a.busy = true
+	clear(c.misplaced)
+	clear(c.restored)
+	c.busy = true
 }
 
-func (a *partitionChecker) topic(name string) *topicCheck {
-	if a.topics[name] == nil {
-		a.topics[name] = &topicCheck{
+func (c *partitionChecker) topic(name string) *topicCheck {
+	if c.topics[name] == nil {
+		c.topics[name] = &topicCheck{
 			restored: map[int32]int64{}, misplaced: map[int32]span{}, keys: map[uint64]int32{}, searched: map[int32]int64{},
 		}
 	}
-	return a.topics[name]
+	return c.topics[name]
 }
 
 // pending reports whether there may be misplaced records that have not been searched for.
@@ -232,21 +232,21 @@ type checkRound struct {
 
 // round collects keys of misplaced records and searches the topic for them. After an error the next
 // round continues its work.
-func (a *partitionChecker) round(ctx context.Context, name string, t *topicCheck) (err error) {
-	if _, gone := a.f.gone.Load(name); gone {
-		delete(a.topics, name)
+func (c *partitionChecker) round(ctx context.Context, name string, t *topicCheck) (err error) {
+	if _, gone := c.f.gone.Load(name); gone {
+		delete(c.topics, name)
 		return nil
 	}
 	if !t.active() {
 		return nil
 	}
-	if a.client == nil {
-		a.client, err = a.f.session.connect()
+	if c.client == nil {
+		c.client, err = c.f.session.connect()
 		if err != nil {
 			return err
 		}
 	}
-	r := checkRound{partitionChecker: a, t: t, ctx: ctx, logs: map[int32]span{}}
+	r := checkRound{partitionChecker: c, t: t, ctx: ctx, logs: map[int32]span{}}
 	if err := r.list(name); err != nil {
 		return err
 	}

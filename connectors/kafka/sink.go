@@ -180,9 +180,9 @@ func (s *SinkOf[T]) NewWriter(setup *operator.Setup) (operator.Writer[T], error)
 		config.client = append([]kgo.Opt{kgo.RecordPartitioner(w.pinned)}, config.client...)
 		w.config = &config
 	}
-	w.books = newBookkeeper(setup)
+	w.updater = newLedgerUpdater(setup)
 	if s.config.exactlyOnce {
-		t := newTransactions(w.config, setup, &w.limits, &w.books.ledger)
+		t := newTransactions(w.config, setup, &w.limits, &w.updater.ledger)
 		return connector.NoteWriter(setup, &exactWriter[T]{writer: w, transactions: t}), nil
 	}
 	return connector.NoteWriter(setup, &plainWriter[T]{writer: w}), nil
@@ -198,7 +198,7 @@ type writer[T any] struct {
 	appendsKey bool
 	topic      string
 	pinned     *pinned // nil unless the records are changes
-	books      *bookkeeper
+	updater    *ledgerUpdater
 	limits     topicLimits
 	learned    string   // topic of the last record
 	limit      *limits  // of that topic
@@ -231,7 +231,7 @@ func (w *writer[T]) checkTopic(client *kgo.Client) error {
 func (w *writer[T]) use(r *kgo.Record, err error) {
 	w.failure.note(r, err)
 	if err == nil {
-		w.books.acks.note(r)
+		w.updater.acks.note(r)
 	}
 	next := kgo.Record{}
 	if w.appends {
@@ -410,7 +410,7 @@ func (w *writer[T]) probe(client *kgo.Client, r *kgo.Record) (refused bool, err 
 	}
 	w.limit.ahead = unlimited
 	if err == nil {
-		w.books.acks.note(&trial)
+		w.updater.acks.note(&trial)
 	}
 	w.failure.note(r, err)
 	return false, w.failed(client)
@@ -442,13 +442,13 @@ func (w *writer[T]) flush(client *kgo.Client) error {
 }
 
 // passBarrier is called when all records before a barrier are written. From then on the job counts as
-// running, even if this subtask has had no records. For the clients and the result, see bookkeeper.update.
+// running, even if this subtask has had no records. For the clients and the result, see ledgerUpdater.update.
 func (w *writer[T]) passBarrier(client, producer *kgo.Client) ([]extentTopic, error) {
 	if w.pinned != nil {
 		w.keepLayout()
 	}
 	w.session.running.Store(true)
-	written := w.books.update(w.session.ctx, client, producer, w.setup.Runtime().Now())
+	written := w.updater.update(w.session.ctx, client, producer, w.setup.Runtime().Now())
 	return written, w.session.err()
 }
 

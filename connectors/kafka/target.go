@@ -43,7 +43,7 @@ func (w *exactWriter[T]) CheckTarget() (lacks string, err error) {
 	if lacks != "" {
 		return lacks, nil
 	}
-	lacks, err = w.checkFates(uniteLedgers(w.books.list.Get()).Committed)
+	lacks, err = w.checkFates(uniteLedgers(w.updater.list.Get()).Committed)
 	if lacks != "" {
 		return lacks, nil
 	}

@@ -22,9 +22,9 @@ const (
 	// for an attempt with a final report, whose sources may have taken their splits in another order.
 	unreported = time.Second
 	margin     = 50 * time.Millisecond
-	// patience is added to the distance if sources have not delivered what they had before. They may
+	// sourceMargin is added to the distance if sources have not delivered what they had before. They may
 	// be waiting for a server.
-	patience = 5 * time.Second
+	sourceMargin = 5 * time.Second
 	// longestReplay ends a careful attempt whatever the distance. If the job then fails again, it
 	// replays from a nearer checkpoint.
 	longestReplay = time.Hour
@@ -71,7 +71,7 @@ func (c *Core) progress(e Progress) {
 	if c.state.Counted {
 		tail = margin
 	}
-	overdue := replayed >= span+patience || c.now.Sub(p.began) >= longestReplay
+	overdue := replayed >= span+sourceMargin || c.now.Sub(p.began) >= longestReplay
 	passed := overdue || p.caughtUp && replayed-p.caughtUpAt >= min(span, tail) || !known && read > 0 && replayed >= span
 	if ran := min(time.Duration(c.state.RanMs)*time.Millisecond, longestWait); c.state.Timed && c.now.Sub(p.began) < ran+ran/4+2*time.Second {
 		passed, overdue = false, false

@@ -137,19 +137,19 @@ func (c *Core) copiesLoaded(h *copyWorker, e Loaded) {
 }
 
 // countFailure notes the end of the round of h.
-func (h *copyWorker) countFailure(failed bool) {
+func (w *copyWorker) countFailure(failed bool) {
 	switch {
-	case h.progress == nil: // the worker has responded before
+	case w.progress == nil: // the worker has responded before
 	case !failed:
-		h.failures, h.stuck = 0, 0
-	case h.progress.advanced:
-		h.failures, h.stuck = h.failures+1, 0
-	case h.stuck == 0:
-		h.failures, h.stuck, h.stuckAt = h.failures+1, 1, h.checkpoint
+		w.failures, w.stuck = 0, 0
+	case w.progress.advanced:
+		w.failures, w.stuck = w.failures+1, 0
+	case w.stuck == 0:
+		w.failures, w.stuck, w.stuckAt = w.failures+1, 1, w.checkpoint
 	default:
-		h.failures, h.stuck = h.failures+1, h.stuck+1
+		w.failures, w.stuck = w.failures+1, w.stuck+1
 	}
-	h.progress = nil
+	w.progress = nil
 }
 
 // advanceCopies follows the job's placement of its copies and its checkpoints.
@@ -168,8 +168,8 @@ func (c *Core) advanceCopies() {
 		if h.checkpoint < newest {
 			h.outdatedAt = cmp.Or(h.outdatedAt, c.now)
 		}
-		if h.progress != nil && c.now.Sub(h.progress.changedAt) >= c.patience {
-			c.copiesLoaded(h, Loaded{Failure: fmt.Sprintf("the download has made no progress for %v", c.patience)})
+		if h.progress != nil && c.now.Sub(h.progress.changedAt) >= c.stallTimeout {
+			c.copiesLoaded(h, Loaded{Failure: fmt.Sprintf("the download has made no progress for %v", c.stallTimeout)})
 		}
 	}
 	c.dropCopies()

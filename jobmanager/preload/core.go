@@ -149,7 +149,7 @@ func (SetTimer) preloadEffect()       {}
 
 // Core holds the preloading of one job under one leader.
 type Core struct {
-	patience time.Duration
+	stallTimeout time.Duration
 
 	rounds      uint64   // id of the last round
 	round       *round   // in progress, or nil
@@ -181,10 +181,10 @@ type progress struct {
 	advanced  bool // remaining has decreased
 }
 
-// New returns the Core of the leader with this epoch. A move waits as long as patience for a worker that
+// New returns the Core of the leader with this epoch. A move waits at most stallTimeout for a worker that
 // makes no progress.
-func New(epoch uint64, patience time.Duration) *Core {
-	return &Core{patience: patience, rounds: epoch << 32} // a worker may still respond to an earlier leader's round
+func New(epoch uint64, stallTimeout time.Duration) *Core {
+	return &Core{stallTimeout: stallTimeout, rounds: epoch << 32} // a worker may still respond to an earlier leader's round
 }
 
 // Idle reports whether the core needs no Tick before a move is planned, except for standby copies.

@@ -70,8 +70,8 @@ func (c *Core) continuePreload() {
 			m.phase, c.round = betweenRounds, nil
 		case tm == "":
 			c.endRound(nil)
-		case c.now.Sub(since) >= c.patience:
-			c.endMove(fmt.Sprintf("the worker on TaskManager %s has made no progress for %v", tm, c.patience))
+		case c.now.Sub(since) >= c.stallTimeout:
+			c.endMove(fmt.Sprintf("the worker on TaskManager %s has made no progress for %v", tm, c.stallTimeout))
 		}
 	}
 	newer := c.job.Newest.GetCheckpointId() > m.checkpoint.GetCheckpointId()
@@ -161,8 +161,8 @@ func (c *Core) moveDeadline() (at time.Time) {
 		at = c.lastMoment()
 	}
 	if c.move != nil && c.move.phase == loading {
-		if _, since := c.round.slowest(); since.Add(c.patience).Before(at) {
-			at = since.Add(c.patience)
+		if _, since := c.round.slowest(); since.Add(c.stallTimeout).Before(at) {
+			at = since.Add(c.stallTimeout)
 		}
 	}
 	return at

@@ -95,49 +95,49 @@ func NewPreloader(o PreloaderOptions) (*Preloader, error) {
 }
 
 // lock waits until nobody else uses the preloader.
-func (s *Preloader) lock(ctx context.Context) error {
+func (p *Preloader) lock(ctx context.Context) error {
 	select {
-	case s.turn <- struct{}{}:
+	case p.turn <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("wait for the preloading of keyed state: %w", context.Cause(ctx))
 	}
 }
 
-func (s *Preloader) unlock() { <-s.turn }
+func (p *Preloader) unlock() { <-p.turn }
 
-func (s *Preloader) filesOnly() bool { return s.o.Declare == nil }
+func (p *Preloader) filesOnly() bool { return p.o.Declare == nil }
 
 // Prepare does only the first step of Preload, which downloads nothing. It hard-links the files
 // that are already on this host into the preloader's folder. Afterwards, the method Remaining
 // reports the size of the files that are still missing. Prepare also removes the copies of runs
 // that are no longer needed.
-func (s *Preloader) Prepare(ctx context.Context, from []statebackend.Restored) error {
-	if err := s.lock(ctx); err != nil {
+func (p *Preloader) Prepare(ctx context.Context, from []statebackend.Restored) error {
+	if err := p.lock(ctx); err != nil {
 		return err
 	}
-	defer s.unlock()
-	_, _, err := s.prepare(from)
+	defer p.unlock()
+	_, _, err := p.prepare(from)
 	return err
 }
 
 // prepare returns the runs of the subtask, and their files that must be downloaded or verified.
-func (s *Preloader) prepare(from []statebackend.Restored) (runs []*entry, missing []*fileCopy, err error) {
-	if s.list == nil || s.taken {
+func (p *Preloader) prepare(from []statebackend.Restored) (runs []*entry, missing []*fileCopy, err error) {
+	if p.list == nil || p.taken {
 		return nil, nil, errors.New("the standby is closed")
 	}
-	if runs, err = restoredRuns(from, s.o.Runs.Range); err != nil {
+	if runs, err = restoredRuns(from, p.o.Runs.Range); err != nil {
 		return nil, nil, err
 	}
-	missing = s.findFiles(runs)
-	s.countUnread(runs)
+	missing = p.findFiles(runs)
+	p.countUnread(runs)
 	// The runs that the table was loaded from keep their copies too. They are needed to compute the
 	// difference between the table and the new checkpoint.
 	var loaded []*entry
-	if s.table != nil {
-		loaded = s.table.runs
+	if p.table != nil {
+		loaded = p.table.runs
 	}
-	s.removeCopiesExcept(slices.Concat(runs, loaded))
+	p.removeCopiesExcept(slices.Concat(runs, loaded))
 	return runs, missing, nil
 }
 
@@ -145,27 +145,27 @@ func (s *Preloader) prepare(from []statebackend.Restored) (runs []*entry, missin
 // from them. The parameter budget is the memory for the table in bytes, or 0 for no limit. After an
 // error the preloader may have lost its table, but it keeps the files that have arrived. Preload
 // may then be called again.
-func (s *Preloader) Preload(ctx context.Context, from []statebackend.Restored, budget int64) error {
-	if err := s.lock(ctx); err != nil {
+func (p *Preloader) Preload(ctx context.Context, from []statebackend.Restored, budget int64) error {
+	if err := p.lock(ctx); err != nil {
 		return err
 	}
-	defer s.unlock()
-	runs, missing, err := s.prepare(from)
+	defer p.unlock()
+	runs, missing, err := p.prepare(from)
 	if err != nil {
 		return err
 	}
-	if err := eachFile(missing, func(f *fileCopy) error { return s.bring(ctx, f) }); err != nil {
+	if err := eachFile(missing, func(f *fileCopy) error { return p.bring(ctx, f) }); err != nil {
 		return err
 	}
-	cold := s.o.Runs.Cold
-	if s.filesOnly() || cold && (s.tooLarge || budget > 0 && runsOf(runs).Bytes()*bytesInMemory > budget) {
-		s.table = nil
-	} else if err = s.load(ctx, runs, schemasOf(from), budget); cold && errors.Is(err, statebackend.ErrBudget) {
-		s.tooLarge, err = true, nil
+	cold := p.o.Runs.Cold
+	if p.filesOnly() || cold && (p.tooLarge || budget > 0 && runsOf(runs).Bytes()*bytesInMemory > budget) {
+		p.table = nil
+	} else if err = p.load(ctx, runs, schemasOf(from), budget); cold && errors.Is(err, statebackend.ErrBudget) {
+		p.tooLarge, err = true, nil
 	}
-	s.removeCopiesExcept(runs)
-	if s.unmapped = false; err == nil && cold {
-		err = s.prepareCold(ctx, runs)
+	p.removeCopiesExcept(runs)
+	if p.unmapped = false; err == nil && cold {
+		err = p.prepareCold(ctx, runs)
 	}
 	return err
 }
@@ -173,14 +173,14 @@ func (s *Preloader) Preload(ctx context.Context, from []statebackend.Restored, b
 // load brings the preloaded table to the state that the given runs contain. If there is a table
 // already, load tries to apply only the difference between the runs that the table was loaded from
 // and the given runs. Otherwise, or if that fails, it reads all runs into a new table.
-func (s *Preloader) load(ctx context.Context, runs []*entry, schemas []*metapb.Schema, budget int64) error {
-	if s.table != nil {
-		s.table.store.SetBudget(budget)
-		if s.catchUp(ctx, runs, schemas, 0) == nil {
+func (p *Preloader) load(ctx context.Context, runs []*entry, schemas []*metapb.Schema, budget int64) error {
+	if p.table != nil {
+		p.table.store.SetBudget(budget)
+		if p.catchUp(ctx, runs, schemas, 0) == nil {
 			return nil
 		}
 	}
-	store, err := s.o.Declare()
+	store, err := p.o.Declare()
 	if err != nil {
 		return err
 	}
@@ -189,10 +189,10 @@ func (s *Preloader) load(ctx context.Context, runs []*entry, schemas []*metapb.S
 	if err := store.Evolve(schemas); err != nil {
 		return err
 	}
-	if err := s.list.each(ctx, s.nearest(runs), true, func(e run.Entry) error { return store.Load(e.Key, e.Value) }); err != nil {
+	if err := p.list.each(ctx, p.nearest(runs), true, func(e run.Entry) error { return store.Load(e.Key, e.Value) }); err != nil {
 		return fmt.Errorf("preload keyed state: %w", err)
 	}
-	s.table = &preloaded{store, runs, schemas}
+	p.table = &preloaded{store, runs, schemas}
 	return nil
 }
 
@@ -200,9 +200,9 @@ func (s *Preloader) load(ctx context.Context, runs []*entry, schemas []*metapb.S
 // difference between the runs that the table was loaded from and the given runs. It fails if that
 // would read more than limit bytes. A limit of 0 means no limit. An error, or a panic in the
 // program's codecs, may leave the table half updated, so the preloader then discards the table.
-func (s *Preloader) catchUp(ctx context.Context, runs []*entry, schemas []*metapb.Schema, limit int64) error {
-	t := s.table
-	if s.table = nil; t == nil {
+func (p *Preloader) catchUp(ctx context.Context, runs []*entry, schemas []*metapb.Schema, limit int64) error {
+	t := p.table
+	if p.table = nil; t == nil {
 		return errors.New("no entries are in memory")
 	}
 	if !containsAll(t.schemas, schemas) || !containsAll(schemas, t.schemas) {
@@ -220,7 +220,7 @@ func (s *Preloader) catchUp(ctx context.Context, runs []*entry, schemas []*metap
 		return fmt.Errorf("%d bytes of runs have changed", size)
 	}
 	for _, d := range deltas {
-		removed, added := s.list.merged(ctx, s.nearest(d.removed), d.groups, false), s.list.merged(ctx, s.nearest(d.added), d.groups, false)
+		removed, added := p.list.merged(ctx, p.nearest(d.removed), d.groups, false), p.list.merged(ctx, p.nearest(d.added), d.groups, false)
 		if err := errors.Join(applyDelta(ctx, t.store, removed, added), removed.Close(), added.Close()); err != nil {
 			return err
 		}
@@ -228,7 +228,7 @@ func (s *Preloader) catchUp(ctx context.Context, runs []*entry, schemas []*metap
 	if err := t.store.EndChanges(); err != nil {
 		return err
 	}
-	t.runs, s.table = runs, t
+	t.runs, p.table = runs, t
 	return nil
 }
 
@@ -241,47 +241,47 @@ func containsAll(all, some []*metapb.Schema) bool {
 // handOver updates the preloaded table so that it matches the restored runs of b, and then moves
 // the preloaded entries into the table of b. If that is not possible, it returns false and leaves
 // the table of b empty. It waits for a running Preload, unless the preloader loads only files.
-func (s *Preloader) handOver(ctx context.Context, b *Backend, schemas []*metapb.Schema) (loaded bool, _ error) {
-	if s.filesOnly() {
-		s.o.Log.Info("keyed state is restored with the preloaded files", "remaining_bytes", s.Remaining())
+func (p *Preloader) handOver(ctx context.Context, b *Backend, schemas []*metapb.Schema) (loaded bool, _ error) {
+	if p.filesOnly() {
+		p.o.Log.Info("keyed state is restored with the preloaded files", "remaining_bytes", p.Remaining())
 		return false, nil
 	}
-	if err := s.lock(ctx); err != nil {
+	if err := p.lock(ctx); err != nil {
 		return false, err
 	}
-	defer s.unlock()
+	defer p.unlock()
 	var limit int64
 	// With a cold tier, the preloaded table is updated only if the changed runs have at most limit
 	// bytes. If they have more, attaching the files to the cold tier is faster.
 	if b.cold != nil {
 		limit = cmp.Or(b.loadLimit, defaultLoadLimit)
 	}
-	err := s.catchUp(ctx, b.list.copyEntries(), schemas, limit)
+	err := p.catchUp(ctx, b.list.copyEntries(), schemas, limit)
 	if err == nil {
-		err = b.store.Adopt(s.table.store)
+		err = b.store.Adopt(p.table.store)
 	}
-	s.table, s.taken = nil, true
+	p.table, p.taken = nil, true
 	switch {
 	case err == nil:
-		s.o.Log.Info("keyed state is restored from the preloaded entries", "entries", b.store.Entries())
+		p.o.Log.Info("keyed state is restored from the preloaded entries", "entries", b.store.Entries())
 	case b.cold != nil:
-		s.o.Log.Info("keyed state is restored from the preloaded runs", "runs", len(s.copies), "cause", err)
+		p.o.Log.Info("keyed state is restored from the preloaded runs", "runs", len(p.copies), "cause", err)
 	default:
-		s.o.Log.Warn("the preloaded keyed state can't be used; it is restored from the checkpoint", "cause", err)
+		p.o.Log.Warn("the preloaded keyed state can't be used; it is restored from the checkpoint", "cause", err)
 	}
 	return err == nil, nil
 }
 
 // Close waits for a running Preload, frees the memory and removes the folder. It may be called more
 // than once.
-func (s *Preloader) Close() error {
-	s.turn <- struct{}{}
-	defer s.unlock()
-	if s.list == nil {
+func (p *Preloader) Close() error {
+	p.turn <- struct{}{}
+	defer p.unlock()
+	if p.list == nil {
 		return nil
 	}
-	s.removeCopiesExcept(nil)
-	err := errors.Join(s.list.Close(), os.RemoveAll(s.o.Runs.Dir))
-	s.list, s.table = nil, nil
+	p.removeCopiesExcept(nil)
+	err := errors.Join(p.list.Close(), os.RemoveAll(p.o.Runs.Dir))
+	p.list, p.table = nil, nil
 	return err
 }

@@ -52,33 +52,33 @@ type fileCopy struct {
 // to the next checkpoint (delta.go), the preloader may have to read the newest runs again, and the
 // running job may merge and delete those runs at any time. The newest runs are usually small, so
 // this preloader copies only the small runs.
-func (s *Preloader) wants(e *entry) bool {
-	return e.run.Inline == nil && (s.filesOnly() || s.o.Runs.Cold || e.run.Bytes <= mergeNewestBytes)
+func (p *Preloader) wants(e *entry) bool {
+	return e.run.Inline == nil && (p.filesOnly() || p.o.Runs.Cold || e.run.Bytes <= mergeNewestBytes)
 }
 
 // rewrites reports whether a restore would rewrite the run e as SSTables. That is the case if the
 // job has a cold tier and e was written without one.
-func (s *Preloader) rewrites(e *entry) bool { return s.o.Runs.Cold && needsRewrite(e.run) }
+func (p *Preloader) rewrites(e *entry) bool { return p.o.Runs.Cold && needsRewrite(e.run) }
 
 // findFiles looks on this host for the files of the given runs, and links those that it finds into
 // the preloader's folder. It returns the files that must still be downloaded or verified.
-func (s *Preloader) findFiles(runs []*entry) (missing []*fileCopy) {
+func (p *Preloader) findFiles(runs []*entry) (missing []*fileCopy) {
 	for _, e := range runs {
-		if !s.wants(e) {
+		if !p.wants(e) {
 			continue
 		}
-		c := s.copies[copyIDOf(e.run)]
+		c := p.copies[copyIDOf(e.run)]
 		if c == nil {
 			c = &runCopy{}
-			for _, f := range s.list.filesAs(e, s.list.name()) {
-				c.files = append(c.files, &fileCopy{coldFile: f, remaining: remainingBytes{total: &s.remaining}})
+			for _, f := range p.list.filesAs(e, p.list.name()) {
+				c.files = append(c.files, &fileCopy{coldFile: f, remaining: remainingBytes{total: &p.remaining}})
 			}
-			s.mu.Lock()
-			s.copies[copyIDOf(e.run)] = c
-			s.mu.Unlock()
+			p.mu.Lock()
+			p.copies[copyIDOf(e.run)] = c
+			p.mu.Unlock()
 		}
 		for _, f := range c.files {
-			if f.e = e; s.find(f) != nil {
+			if f.e = e; p.find(f) != nil {
 				missing = append(missing, f)
 			}
 		}
@@ -92,9 +92,9 @@ func (s *Preloader) findFiles(runs []*entry) (missing []*fileCopy) {
 // A copy from the cache is verified only if the preloader will read its entries, to load or to
 // rewrite them. Verifying any other copy would be wasted work, because the restore verifies it
 // anyway.
-func (s *Preloader) find(f *fileCopy) *fetch {
-	l, cache := s.list, s.list.o.Cache
-	if f.here && (f.cached == nil || cache.has(f.cached) && s.stillWhole(f)) {
+func (p *Preloader) find(f *fileCopy) *fetch {
+	l, cache := p.list, p.list.o.Cache
+	if f.here && (f.cached == nil || cache.has(f.cached) && p.stillWhole(f)) {
 		return nil
 	}
 	f.remove()
@@ -108,7 +108,7 @@ func (s *Preloader) find(f *fileCopy) *fetch {
 		})
 		if !todo.cached.Load() {
 			remaining = todo.size()
-		} else if s.filesOnly() && !s.rewrites(f.e) {
+		} else if p.filesOnly() && !p.rewrites(f.e) {
 			todo = nil
 		}
 	}
@@ -121,10 +121,10 @@ func (s *Preloader) find(f *fileCopy) *fetch {
 // the cache. The check is needed because the preloader of a standby copy keeps a file for days, and
 // somebody may clean up the disk meanwhile. Other damage is found only when a restore reads the
 // file.
-func (s *Preloader) stillWhole(f *fileCopy) bool {
+func (p *Preloader) stillWhole(f *fileCopy) bool {
 	info, err := os.Stat(f.path)
 	if err == nil && info.Size() != f.Size() {
-		s.list.discardCopy(f.run.Files[f.n], f.path, fmt.Errorf("it has %d bytes instead of %d", info.Size(), f.Size()))
+		p.list.discardCopy(f.run.Files[f.n], f.path, fmt.Errorf("it has %d bytes instead of %d", info.Size(), f.Size()))
 		return false
 	}
 	return err == nil && sameFile(f.path, f.cached.path)
@@ -133,9 +133,9 @@ func (s *Preloader) stillWhole(f *fileCopy) bool {
 // bring puts a verified copy of the file f into the preloader's folder. It verifies the copy from
 // the Cache if there is one, and downloads the file if there is no intact copy. It first waits for
 // the downloads with a higher priority.
-func (s *Preloader) bring(ctx context.Context, f *fileCopy) error {
-	cache := s.list.o.Cache
-	files, pieces := cache.preloadLimits(s.o.Background)
+func (p *Preloader) bring(ctx context.Context, f *fileCopy) error {
+	cache := p.list.o.Cache
+	files, pieces := cache.preloadLimits(p.o.Background)
 	large := f.remaining.bytes.Load() > pieceSize
 	if large {
 		select {
@@ -144,15 +144,15 @@ func (s *Preloader) bring(ctx context.Context, f *fileCopy) error {
 		case <-ctx.Done():
 		}
 	}
-	if err := cache.yield(ctx, s.o.Background); err != nil {
+	if err := cache.yield(ctx, p.o.Background); err != nil {
 		return err
 	}
-	todo := s.find(f) // a restore or another preloader may have brought it meanwhile
+	todo := p.find(f) // a restore or another preloader may have brought it meanwhile
 	if todo == nil {
 		return nil
 	}
-	todo.store, todo.pieces, todo.remaining = s.interruptible(todo.store), pieces, &f.remaining
-	if file := todo.file(); s.o.Background && file.PackSize > 0 {
+	todo.store, todo.pieces, todo.remaining = p.interruptible(todo.store), pieces, &f.remaining
+	if file := todo.file(); p.o.Background && file.PackSize > 0 {
 		// The file f is inside a pack. When a remote store opens a pack, it downloads the end of the pack
 		// in advance. Those bytes are useful only if f is the pack's last file, and in that case the
 		// advance download is limited to the size of f. Otherwise it is limited to one byte, the lowest
@@ -182,7 +182,7 @@ func (s *Preloader) bring(ctx context.Context, f *fileCopy) error {
 // interruptible returns an Opener whose readers are closed when the context of the call ends, which
 // cancels their requests. For a standby copy, each request of these readers also waits for more
 // urgent transfers.
-func (s *Preloader) interruptible(open run.Opener) run.Opener {
+func (p *Preloader) interruptible(open run.Opener) run.Opener {
 	return func(ctx context.Context, name string) (objstore.Reader, error) {
 		r, err := open(ctx, name)
 		if err != nil {
@@ -190,7 +190,7 @@ func (s *Preloader) interruptible(open run.Opener) run.Opener {
 		}
 		disableReadAhead(r)
 		w := &interruptibleReader{Reader: r, close: sync.OnceValue(r.Close)}
-		if cache := s.list.o.Cache; s.o.Background {
+		if cache := p.list.o.Cache; p.o.Background {
 			w.turn = func(request func() (int, error)) (int, error) { return cache.inBackground(ctx, request) }
 		}
 		w.stop = context.AfterFunc(ctx, func() { _ = w.close() }) // w.Close is called later, and returns the error of this close
@@ -230,10 +230,10 @@ func (c *runCopy) local(e *entry) *entry {
 
 // nearest returns a list like runs, in which each run with a complete local copy is replaced by
 // that copy.
-func (s *Preloader) nearest(runs []*entry) []*entry {
+func (p *Preloader) nearest(runs []*entry) []*entry {
 	runs = slices.Clone(runs)
 	for i, e := range runs {
-		if c := s.copies[copyIDOf(e.run)]; c != nil && !slices.ContainsFunc(c.files, func(f *fileCopy) bool { return !f.here }) {
+		if c := p.copies[copyIDOf(e.run)]; c != nil && !slices.ContainsFunc(c.files, func(f *fileCopy) bool { return !f.here }) {
 			runs[i] = c.local(e)
 		}
 	}
@@ -243,37 +243,37 @@ func (s *Preloader) nearest(runs []*entry) []*entry {
 // prepareCold prepares the local copies of the given runs for a cold tier, so that the restore does
 // not have to. If a run was written without a cold tier, prepareCold rewrites it as SSTables. It
 // also reads the indexes and Bloom filters of all files, and maps them into memory.
-func (s *Preloader) prepareCold(ctx context.Context, runs []*entry) error {
+func (p *Preloader) prepareCold(ctx context.Context, runs []*entry) error {
 	for _, e := range runs {
-		c := s.copies[copyIDOf(e.run)]
+		c := p.copies[copyIDOf(e.run)]
 		switch {
 		case c == nil || c.rewritten != nil:
-		case s.rewrites(e):
-			if err := s.rewrite(ctx, e, c); err != nil {
+		case p.rewrites(e):
+			if err := p.rewrite(ctx, e, c); err != nil {
 				return fmt.Errorf("preload %w", runError(e, err))
 			}
-			s.unread.Add(-e.run.Bytes)
+			p.unread.Add(-e.run.Bytes)
 		default:
 			for _, f := range c.files {
 				unread := f.unread()
-				if err := s.readIndexOf(ctx, f); err != nil {
+				if err := p.readIndexOf(ctx, f); err != nil {
 					return err
 				}
-				s.unread.Add(-unread)
+				p.unread.Add(-unread)
 			}
 		}
 	}
-	s.unread.Store(0)
+	p.unread.Store(0)
 	return nil
 }
 
 // countUnread notes how many bytes prepareCold has to read.
-func (s *Preloader) countUnread(runs []*entry) {
+func (p *Preloader) countUnread(runs []*entry) {
 	var bytes int64
 	for _, e := range runs {
-		switch c := s.copies[copyIDOf(e.run)]; {
-		case !s.o.Runs.Cold || c == nil || c.rewritten != nil:
-		case s.rewrites(e):
+		switch c := p.copies[copyIDOf(e.run)]; {
+		case !p.o.Runs.Cold || c == nil || c.rewritten != nil:
+		case p.rewrites(e):
 			bytes += e.run.Bytes
 		default:
 			for _, f := range c.files {
@@ -281,7 +281,7 @@ func (s *Preloader) countUnread(runs []*entry) {
 			}
 		}
 	}
-	s.unread.Store(bytes)
+	p.unread.Store(bytes)
 }
 
 // unread returns the number of bytes that must still be read to get the index of f. That is the
@@ -294,8 +294,8 @@ func (f *fileCopy) unread() int64 {
 }
 
 // rewrite writes c, the copy of e, as SSTables.
-func (s *Preloader) rewrite(ctx context.Context, e *entry, c *runCopy) error {
-	l, from := s.list, &entry{run: e.run}
+func (p *Preloader) rewrite(ctx context.Context, e *entry, c *runCopy) error {
+	l, from := p.list, &entry{run: e.run}
 	from.copy.Store(c.local(e))
 	r, err := l.rewrite(ctx, from, l.name())
 	if err != nil {
@@ -303,27 +303,27 @@ func (s *Preloader) rewrite(ctx context.Context, e *entry, c *runCopy) error {
 	}
 	rewritten := &entry{run: r, local: true, cold: l.localFiles(r)}
 	for _, f := range rewritten.cold {
-		if err := s.readIndex(ctx, f); err != nil {
+		if err := p.readIndex(ctx, f); err != nil {
 			return errors.Join(err, closeCold([]*entry{rewritten}), l.removeFiles(rewritten))
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	c.rewritten = rewritten
 	return nil
 }
 
 // readIndexOf reads the index of f. If that fails for a copy from the cache, the copy may be
 // damaged, so it downloads the file and tries again.
-func (s *Preloader) readIndexOf(ctx context.Context, f *fileCopy) error {
-	err := s.readIndex(ctx, f.coldFile)
+func (p *Preloader) readIndexOf(ctx context.Context, f *fileCopy) error {
+	err := p.readIndex(ctx, f.coldFile)
 	if err != nil && ctx.Err() == nil && f.cached != nil {
-		s.list.discardCopy(f.run.Files[f.n], f.path, err)
+		p.list.discardCopy(f.run.Files[f.n], f.path, err)
 		f.here = false
-		if err := s.bring(ctx, f); err != nil {
+		if err := p.bring(ctx, f); err != nil {
 			return err
 		}
-		err = s.readIndex(ctx, f.coldFile)
+		err = p.readIndex(ctx, f.coldFile)
 	}
 	if err != nil {
 		return fmt.Errorf("preload the index of %w", runError(f.e, err))
@@ -336,8 +336,8 @@ func (s *Preloader) readIndexOf(ctx context.Context, f *fileCopy) error {
 // running subtasks need the file descriptors. If the block index can't be mapped, readIndex drops
 // the index instead of keeping it on the heap, because those subtasks also need the memory. The
 // restore then reads that index itself.
-func (s *Preloader) readIndex(ctx context.Context, f *coldFile) error {
-	if f.index.Load() != nil || s.unmapped {
+func (p *Preloader) readIndex(ctx context.Context, f *coldFile) error {
+	if f.index.Load() != nil || p.unmapped {
 		return nil
 	}
 	file, err := os.Open(f.path)
@@ -353,9 +353,9 @@ func (s *Preloader) readIndex(ctx context.Context, f *coldFile) error {
 	if err != nil {
 		return err
 	}
-	if err := x.Map(s.list.createUnnamed); err != nil {
-		s.o.Log.Warn("indexes of keyed state are not preloaded", "cause", err)
-		s.unmapped = true
+	if err := x.Map(p.list.createUnnamed); err != nil {
+		p.o.Log.Warn("indexes of keyed state are not preloaded", "cause", err)
+		p.unmapped = true
 		return x.Close()
 	}
 	f.timers.Store(&timers)
@@ -364,21 +364,21 @@ func (s *Preloader) readIndex(ctx context.Context, f *coldFile) error {
 }
 
 // removeCopiesExcept removes the local copy of each run that is not in runs.
-func (s *Preloader) removeCopiesExcept(runs []*entry) {
+func (p *Preloader) removeCopiesExcept(runs []*entry) {
 	wanted := map[copyID]bool{}
 	for _, e := range runs {
 		wanted[copyIDOf(e.run)] = true
 	}
-	for id, c := range s.copies {
+	for id, c := range p.copies {
 		if wanted[id] {
 			continue
 		}
-		s.mu.Lock()
-		delete(s.copies, id)
-		s.mu.Unlock()
+		p.mu.Lock()
+		delete(p.copies, id)
+		p.mu.Unlock()
 		for _, f := range c.files {
 			f.remove()
-			s.list.o.Cache.release(f.cached)
+			p.list.o.Cache.release(f.cached)
 			f.remaining.set(0)
 		}
 		if c.rewritten != nil {

@@ -49,9 +49,9 @@ func (b *Backend) Remaining() int64 { return b.list.remaining.Load() }
 
 // Remaining returns the bytes of files that the preloader has yet to download for the last call of
 // Prepare or Preload.
-func (s *Preloader) Remaining() int64 { return s.remaining.Load() }
+func (p *Preloader) Remaining() int64 { return p.remaining.Load() }
 
 // Unread returns the number of bytes that the preloader has yet to read from its local copies to
 // prepare them for a cold tier. The preloader must read the index of each file. If a run has to be
 // rewritten as SSTables, the preloader must read that whole run.
-func (s *Preloader) Unread() int64 { return s.unread.Load() }
+func (p *Preloader) Unread() int64 { return p.unread.Load() }

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// patience is how long subtasks wait for one that has the turn. Then they run beside it, because it
+// turnTimeout is how long subtasks wait for one that has the turn. Then they run beside it, because it
 // may be waiting for them, such as for a lock in a database.
-const patience = 3 * time.Second
+const turnTimeout = 3 * time.Second
 
 // Turns lets the subtasks of a worker run code of the program one at a time, so that the end of the
 // process can be attributed to one record.
@@ -27,7 +27,7 @@ type turnTaker struct {
 	timer *time.Timer
 }
 
-// take waits for the turn. It returns false if ctx is done, or patience has run out.
+// take waits for the turn. It returns false if ctx is done, or turnTimeout has run out.
 func (t *turnTaker) take(ctx context.Context) bool {
 	select {
 	case t.taken <- struct{}{}:
@@ -42,7 +42,7 @@ func (t *turnTaker) take(ctx context.Context) bool {
 
 func (t *turnTaker) await(ctx context.Context) bool {
 	for {
-		left := patience
+		left := turnTimeout
 		if since := t.since.Load(); since != nil {
 			left -= time.Since(*since)
 		}

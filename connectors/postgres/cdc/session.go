@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// patience is how long a lost server is retried before the attempt fails, as in package sqltable.
-	patience = 30 * time.Second
+	// retryTimeout is how long a lost server is retried before the attempt fails, as in package sqltable.
+	retryTimeout = 30 * time.Second
 	// Pauses between retries. Each is up to twice as long as the previous one.
 	firstPause = 10 * time.Millisecond
 	lastPause  = time.Second
@@ -201,7 +201,7 @@ func (s *session) row(ctx context.Context, query string, args ...string) ([]stri
 	return all[0], nil
 }
 
-// retry calls f until it succeeds or fails lastingly, but for no longer than patience. Each retry has a new connection.
+// retry calls f until it succeeds or fails lastingly, but for no longer than retryTimeout. Each retry has a new connection.
 func (s *session) retry(ctx context.Context, f func() error) error {
 	var failing time.Time
 	pause := backoff.Backoff{Initial: firstPause, Max: lastPause}
@@ -220,7 +220,7 @@ func (s *session) retry(ctx context.Context, f func() error) error {
 		if failing.IsZero() {
 			failing = time.Now()
 		}
-		if ctx.Err() != nil || !s.passing(err) || time.Since(failing) >= patience {
+		if ctx.Err() != nil || !s.passing(err) || time.Since(failing) >= retryTimeout {
 			return s.classified(err)
 		}
 		s.waiting(err)

@@ -27,10 +27,10 @@ type Options struct {
 // Client has a connection to each file system that was opened.
 type Client struct {
 	o Options
-	// patience is how long an operation is retried after a temporary failure. Only tests change it
+	// retryTimeout is how long an operation is retried after a temporary failure. Only tests change it
 	// and limit.
-	patience time.Duration
-	limit    limits
+	retryTimeout time.Duration
+	limit        limits
 
 	mu      sync.Mutex
 	systems map[string]files // guarded by mu; by the host in locations
@@ -38,7 +38,7 @@ type Client struct {
 
 // New returns a client. It does not connect yet.
 func New(o Options) *Client {
-	return &Client{o: o, patience: 30 * time.Second, limit: usual, systems: map[string]files{}}
+	return &Client{o: o, retryTimeout: 30 * time.Second, limit: usual, systems: map[string]files{}}
 }
 
 // Open returns the store at a location hdfs://host:port/path. host may also be the name of a
@@ -50,8 +50,10 @@ func (c *Client) store(location string) *Store {
 	return &Store{c: c, at: location, host: host, root: path.Clean("/" + below), check: objstore.Begin}
 }
 
-// insist calls the function insist with the client's patience.
-func (c *Client) insist(ctx context.Context, f func() error) error { return insist(ctx, c.patience, f) }
+// retry calls f until it succeeds, its error is definite, or the client's retryTimeout has passed.
+func (c *Client) retry(ctx context.Context, f func() error) error {
+	return retry(ctx, c.retryTimeout, f)
+}
 
 // system returns the file system at host. The first call for a host chooses between WebHDFS and
 // RPC.

@@ -56,7 +56,7 @@ func (c *Client) publish(ctx context.Context, system files, d draft, target stri
 		if err := c.free(ctx, system, target); err != nil {
 			return err
 		}
-		err := c.insist(ctx, func() error { return system.rename(ctx, d.folder, guard) })
+		err := c.retry(ctx, func() error { return system.rename(ctx, d.folder, guard) })
 		if err == nil || errors.Is(err, fs.ErrNotExist) { // already renamed by an attempt whose response was lost
 			break
 		}
@@ -101,7 +101,7 @@ func (c *Client) help(ctx context.Context, system files, guard, target string) e
 
 // free returns ErrExists if target exists.
 func (c *Client) free(ctx context.Context, system files, target string) error {
-	err := c.insist(ctx, func() error { _, err := system.stat(ctx, target); return err })
+	err := c.retry(ctx, func() error { _, err := system.stat(ctx, target); return err })
 	switch {
 	case err == nil:
 		return objstore.ErrExists
@@ -115,7 +115,7 @@ func (c *Client) free(ctx context.Context, system files, target string) error {
 // data is no longer in the guard.
 func (c *Client) move(ctx context.Context, system files, guard, mark, target string) (moved bool, err error) {
 	data := path.Join(guard, mark)
-	err = c.insist(ctx, func() error { return system.publish(ctx, data, target) })
+	err = c.retry(ctx, func() error { return system.publish(ctx, data, target) })
 	if errors.Is(err, fs.ErrExist) {
 		if _, serr := system.stat(ctx, data); errors.Is(serr, fs.ErrNotExist) {
 			return false, nil

@@ -108,8 +108,8 @@ const (
 	firstPause, maxPause = 50 * time.Millisecond, 2 * time.Second
 )
 
-// insist calls f until it succeeds or its error is definite, for at most limit.
-func insist(ctx context.Context, limit time.Duration, f func() error) error {
+// retry calls f until it succeeds or its error is definite, for at most limit.
+func retry(ctx context.Context, limit time.Duration, f func() error) error {
 	late := time.Now().Add(limit)
 	retry := backoff.Backoff{Initial: firstPause, Max: maxPause}
 	for {

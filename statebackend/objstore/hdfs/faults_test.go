@@ -73,12 +73,12 @@ func silent(t *testing.T, server *servers.HDFS, conf, name string) {
 		t.Fatal(err)
 	}
 	server.Freeze()
-	client.patience = 3 * time.Second
+	client.retryTimeout = 3 * time.Second
 	if err := put(t, s, "meanwhile"); err == nil {
 		t.Error("a file was written without a NameNode")
 	}
 	server.Thaw()
-	client.patience = time.Minute
+	client.retryTimeout = time.Minute
 	for i := range 5 {
 		if err := put(t, s, fmt.Sprint("after", i)); err != nil {
 			t.Error(err)
@@ -123,7 +123,7 @@ func quota(t *testing.T, server *servers.HDFS, conf, name string) {
 	order(t, server, http.MethodPut, folder, "op=MKDIRS")
 	order(t, server, http.MethodPut, folder, "op=SETQUOTA&namespacequota=9223372036854775807&storagespacequota=1048576")
 	client := as(t, "hdfs", conf)
-	client.patience = time.Hour
+	client.retryTimeout = time.Hour
 	if err := put(t, open(t, client, "hdfs://"+server.Address+folder), "x"); err == nil || !strings.Contains(err.Error(), "quota of "+folder+" is exceeded") || strings.Contains(err.Error(), "\n") {
 		t.Errorf("%v", err)
 	}
@@ -148,7 +148,7 @@ func special(t *testing.T, server *servers.HDFS, ways map[string]string, folder,
 		}
 	}
 	client := as(t, "hdfs", ways["rpc"])
-	client.patience = time.Hour
+	client.retryTimeout = time.Hour
 	s = open(t, client, at)
 	if err := objstore.Probe(t.Context(), s); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("by RPC: %v, want %s", err, want)

@@ -42,7 +42,7 @@ func as(t *testing.T, user, conf string) *Client {
 func way[W files](t *testing.T, s *Store) W {
 	t.Helper()
 	var system files
-	err := insist(t.Context(), 5*time.Minute, func() (err error) { // after a start, the NameNode may not have a DataNode yet
+	err := retry(t.Context(), 5*time.Minute, func() (err error) { // after a start, the NameNode may not have a DataNode yet
 		system, err = s.c.system(t.Context(), s.host)
 		return err
 	})
@@ -62,7 +62,7 @@ func TestHDFS(t *testing.T) {
 	for _, way := range []struct{ name, conf string }{{"webhdfs", server.Conf()}, {"rpc", server.ConfWith("dfs.webhdfs.enabled", "false")}} {
 		t.Run(way.name, func(t *testing.T) {
 			client := as(t, "hdfs", way.conf)
-			client.patience = 5 * time.Minute // a NameNode may take long to start on a busy machine
+			client.retryTimeout = 5 * time.Minute // a NameNode may take long to start on a busy machine
 			at := "hdfs://" + server.Address + "/" + way.name
 			folders := 0
 			t.Run("all concurrently", func(t *testing.T) { concurrently(t, open(t, client, at+"/first")) })
@@ -252,7 +252,7 @@ func mistakes(t *testing.T, server *servers.HDFS, conf string) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			client := as(t, c.user, conf)
-			client.patience = time.Second
+			client.retryTimeout = time.Second
 			s := open(t, client, "hdfs://"+c.at+"/weir")
 			if err := objstore.Put(t.Context(), s, "new", strings.NewReader("x")); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
 				t.Errorf("%v, want %s…", err, c.want)

@@ -26,7 +26,7 @@ func TestKerberos(t *testing.T) {
 			at := "hdfs://" + server.Address + "/" + name
 			c := New(Options{Keytab: kdc.Keytab, Principal: "hdfs/localhost@" + kdc.Realm})
 			if name == "webhdfs" {
-				c.patience = 5 * time.Minute // the DataNode may take long to start on a busy machine
+				c.retryTimeout = 5 * time.Minute // the DataNode may take long to start on a busy machine
 			}
 			s := open(t, c, at)
 			if err := objstore.Probe(t.Context(), s); err != nil {
@@ -51,7 +51,7 @@ func TestKerberos(t *testing.T) {
 				t.Errorf("somebody: %v", err)
 			}
 			nobody := New(Options{Keytab: kdc.Keytab, Principal: "nobody"})
-			nobody.patience = time.Second
+			nobody.retryTimeout = time.Second
 			if err := put(t, open(t, nobody, at), "y"); err == nil || !strings.Contains(err.Error(), "log in to Kerberos as nobody") {
 				t.Errorf("nobody: %v", err)
 			}

@@ -39,7 +39,7 @@ func (s *Store) path(name string) string { return path.Join(s.root, name) }
 
 // do calls f until it succeeds or its error is definite, and converts the error to one of objstore.
 func (s *Store) do(ctx context.Context, verb, name string, f func(files) error) error {
-	return s.failed(verb, name, s.c.insist(ctx, func() error {
+	return s.failed(verb, name, s.c.retry(ctx, func() error {
 		system, err := s.c.system(ctx, s.host)
 		if err != nil {
 			return err
@@ -231,7 +231,7 @@ func (s *Store) commit(ctx context.Context, name string, d draft) error {
 
 // drop removes a draft.
 func (s *Store) drop(ctx context.Context, d draft) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.c.patience) // also after ctx was cancelled
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.c.retryTimeout) // also after ctx was cancelled
 	defer cancel()
 	system, err := s.c.system(ctx, s.host)
 	if err == nil {
@@ -359,7 +359,7 @@ func (s *Store) list(ctx context.Context, folder, prefix string, yield func(objs
 // RemoveFolder removes the folder of the store, with drafts, if it contains no objects. There must
 // be no writers any more.
 func (s *Store) RemoveFolder() error {
-	ctx, cancel := context.WithTimeout(context.Background(), s.c.patience)
+	ctx, cancel := context.WithTimeout(context.Background(), s.c.retryTimeout)
 	defer cancel()
 	for o, err := range s.List(ctx, "") {
 		if err != nil || o.Name != "" {

@@ -129,16 +129,16 @@ func (r *request) IsErrorRetryable(failure error) bool {
 	return code != "" && r.Retryer.IsErrorRetryable(failure) // throttling, and clocks that differ
 }
 
-// patience returns the timeout for one attempt that sends so many bytes. It allows for several
+// attemptTimeout returns the timeout for one attempt that sends so many bytes. It allows for several
 // concurrent uploads and reads.
-func (r *request) patience(sent int64) time.Duration {
+func (r *request) attemptTimeout(sent int64) time.Duration {
 	return requestTimeout + time.Duration(((sent+r.reads)*uploads+r.copied)/slowest)*time.Second
 }
 
 // Do implements aws.HTTPClient. It makes one attempt, and receives the whole response within its
 // timeout.
 func (r *request) Do(h *http.Request) (out *http.Response, err error) {
-	ctx, cancel := context.WithTimeout(h.Context(), r.patience(h.ContentLength))
+	ctx, cancel := context.WithTimeout(h.Context(), r.attemptTimeout(h.ContentLength))
 	defer cancel()
 	h = h.WithContext(ctx)
 	if r.body.path != "" && h.ContentLength > 0 { // the kernel sends an *os.File without copying it

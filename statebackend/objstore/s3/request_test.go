@@ -16,10 +16,10 @@ func TestPatience(t *testing.T) {
 	const line = 1 << 20 // bytes a second
 	for _, size := range []int64{partSize, 36 << 20, wholeFile} {
 		all := time.Duration(size*uploads/line) * time.Second
-		if got := new(request).patience(size); got < all {
+		if got := new(request).attemptTimeout(size); got < all {
 			t.Errorf("uploads of %d bytes take %v, and are given up after %v", size, all, got)
 		}
-		if got := (&request{reads: size}).patience(0); got < all {
+		if got := (&request{reads: size}).attemptTimeout(0); got < all {
 			t.Errorf("to read %d bytes takes %v, and is given up after %v", size, all, got)
 		}
 	}

@@ -18,8 +18,8 @@ import (
 // idleLookUp is how often a subtask without records looks for deleted topics.
 const idleLookUp = 5 * time.Minute
 
-// bookkeeper keeps the ledger of a subtask up to date.
-type bookkeeper struct {
+// ledgerUpdater keeps the ledger of a subtask up to date.
+type ledgerUpdater struct {
 	ledger
 	list     *operator.OperatorList[ledger]
 	acks     acks
@@ -27,12 +27,12 @@ type bookkeeper struct {
 	missing  map[string]time.Time // since when the brokers have not shown a topic
 }
 
-func newBookkeeper(setup *operator.Setup) *bookkeeper {
+func newLedgerUpdater(setup *operator.Setup) *ledgerUpdater {
 	name := unusedName(setup, "kafka-written")
 	if !setup.MayDeclare(name) { // a user's sink may make at-least-once writers on demand
-		return &bookkeeper{list: &operator.OperatorList[ledger]{}}
+		return &ledgerUpdater{list: &operator.OperatorList[ledger]{}}
 	}
-	return &bookkeeper{list: setup.UnionList[ledger](name).MarkBookkeeping()}
+	return &ledgerUpdater{list: setup.UnionList[ledger](name).MarkBookkeeping()}
 }
 
 // unusedName numbers the name of a state if necessary. A user's sink may wrap several Kafka sinks.
@@ -49,19 +49,19 @@ func unusedName(setup *operator.Setup, base string) string {
 }
 
 // restore gives the restored offsets to subtask 0. A drill keeps only the identities of the topics.
-func (b *bookkeeper) restore(rt *operator.Runtime) {
-	b.ledger = uniteLedgers(b.list.Get())
-	b.Late = b.Late && rt.Restored
+func (u *ledgerUpdater) restore(rt *operator.Runtime) {
+	u.ledger = uniteLedgers(u.list.Get())
+	u.Late = u.Late && rt.Restored
 	if !rt.Drill {
-		b.Production = nil
+		u.Production = nil
 	} else if rt.OnCopy {
-		for _, t := range b.Topics {
-			b.Production = append(b.Production, t.Topic)
+		for _, t := range u.Topics {
+			u.Production = append(u.Production, t.Topic)
 		}
 	}
 	if rt.Drill && rt.OnCopy || rt.Subtask > 0 {
-		b.Topics = nil
-		b.Committed = nil
+		u.Topics = nil
+		u.Committed = nil
 	}
 }
 
@@ -97,24 +97,24 @@ func (a *acks) note(r *kgo.Record) {
 // flushed. The response to a write has no leader epoch, so update asks client for metadata. Without
 // an answer, it keeps the offsets without epochs. It returns where the records since the last
 // barrier begin.
-func (b *bookkeeper) update(ctx context.Context, client, producer *kgo.Client, now time.Time) (written []extentTopic) {
-	for name := range b.acks.byTopic {
-		b.topic(name).At = now
+func (u *ledgerUpdater) update(ctx context.Context, client, producer *kgo.Client, now time.Time) (written []extentTopic) {
+	for name := range u.acks.byTopic {
+		u.topic(name).At = now
 	}
 	var found map[string]foundTopic
-	if len(b.acks.byTopic) > 0 || now.Sub(b.lookedUp) >= idleLookUp {
+	if len(u.acks.byTopic) > 0 || now.Sub(u.lookedUp) >= idleLookUp {
 		timeout := askTimeout
-		if slices.ContainsFunc(b.Topics, func(t writtenTopic) bool { return t.Topic.Cluster == "" }) {
+		if slices.ContainsFunc(u.Topics, func(t writtenTopic) bool { return t.Topic.Cluster == "" }) {
 			timeout *= 10 // offsets say little without the identity of their topic
 		}
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		found, _ = findTopics(ctx, client, b.Topics)
-		b.lookedUp = now
-		b.follow(found, now)
+		found, _ = findTopics(ctx, client, u.Topics)
+		u.lookedUp = now
+		u.follow(found, now)
 	}
-	for name, spans := range b.acks.byTopic {
-		t := b.topic(name)
+	for name, spans := range u.acks.byTopic {
+		t := u.topic(name)
 		x := extentTopic{Topic: topicIdentity{Name: name, ID: found[name].ID}}
 		for i, s := range spans {
 			if s.to == 0 {
@@ -136,26 +136,26 @@ func (b *bookkeeper) update(ctx context.Context, client, producer *kgo.Client, n
 		}
 		written = append(written, x)
 	}
-	b.acks = acks{}
-	b.bound()
-	stored := b.ledger
-	stored.Committed = slices.Clone(b.Committed) // a commit may precede the snapshot
-	b.list.Set([]ledger{stored})
+	u.acks = acks{}
+	u.bound()
+	stored := u.ledger
+	stored.Committed = slices.Clone(u.Committed) // a commit may precede the snapshot
+	u.list.Set([]ledger{stored})
 	return written
 }
 
 // follow updates the identities of the topics, and forgets deleted ones; see recheckAfter.
-func (b *bookkeeper) follow(found map[string]foundTopic, now time.Time) {
+func (u *ledgerUpdater) follow(found map[string]foundTopic, now time.Time) {
 	missing := map[string]time.Time{}
 	var kept []writtenTopic
-	for _, t := range b.Topics {
+	for _, t := range u.Topics {
 		name := t.Topic.Name
 		f, answered := found[name]
 		switch {
 		case answered && f.err == nil:
 			t.identify(f.topicIdentity)
-		case f.hidden() && b.acks.byTopic[name] == nil:
-			since, ok := b.missing[name]
+		case f.hidden() && u.acks.byTopic[name] == nil:
+			since, ok := u.missing[name]
 			if !ok {
 				since = now
 			}
@@ -166,8 +166,8 @@ func (b *bookkeeper) follow(found map[string]foundTopic, now time.Time) {
 		}
 		kept = append(kept, t)
 	}
-	b.Topics = kept
-	b.missing = missing
+	u.Topics = kept
+	u.missing = missing
 }
 
 // foundTopic is what the brokers say about a topic.
