@@ -160,7 +160,8 @@ func (c *copying) arrived(f restoredFile) {
 	if whole {
 		l.mu.Lock()
 		l.setCopy(e, movedTo(e.run, e.cold))
-		e.pinned, e.unverified = false, false
+		e.pinned = false
+		e.unverified = e.unverified && e.hasLinkedFile()
 		l.mu.Unlock()
 	}
 	if all {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/objstore"
+	"github.com/weirstream/weir/statebackend/run"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -240,6 +242,59 @@ func TestUnverified(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestRunWithLinkedAndPackedFiles: a restore fetches a packed file, which verifies it, and only links
+// the other files of its run. The run stays unverified until those have been read, too.
+func TestRunWithLinkedAndPackedFiles(t *testing.T) {
+	for _, damaged := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRestored(t, false)
+			r.splitNewest()
+			files := r.from.Runs[0].Files
+			last := files[len(files)-1]
+			last.PackSize = last.Size
+			if damaged {
+				r.flip()
+			}
+			r.start(r.from, "e1.n3", true)
+			synctest.Wait()
+			before, err := r.freeze(1).Finish(t.Context())
+			if r.check(err); !before.Unverified {
+				t.Errorf("damaged=%v: the run counts as verified before its linked files are read", damaged)
+			}
+			r.verify()
+			if damaged {
+				if d, _ := r.FindDamage(t.Context(), r.Store().Err()); d != r.newest() {
+					t.Errorf("found %+v, want %+v", d, r.newest())
+				}
+				return
+			}
+			after, err := r.freeze(2).Finish(t.Context())
+			if r.check(err); after.Unverified {
+				t.Error("the intact run stays unverified")
+			}
+		})
+	}
+}
+
+// splitNewest replaces the runs of r.from by one run of several files, with the entries of the newest.
+func (r *restored) splitNewest() {
+	ctx, dir := r.t.Context(), r.t.TempDir()
+	runs, err := run.FromProto(r.from.Runs)
+	r.check(err)
+	w, err := run.NewWriter(run.Options{ID: "split", Dir: dir, Folder: folder, TargetSize: 8 << 10, BlockSize: 1 << 10})
+	r.check(err)
+	it := run.NewIter(ctx, runs[len(runs)-1], r.store.Open, stream.AllKeyGroups)
+	r.check(errors.Join(run.Copy(ctx, w, it), it.Close()))
+	split, err := w.Finish()
+	if r.check(err); len(split.Files) < 2 {
+		r.t.Fatal("the run has only one file")
+	}
+	for _, f := range split.Files {
+		r.check(objstore.Import(ctx, r.store, objstore.LocalFile{Path: filepath.Join(dir, f.Base()), Sum: f.Sum}, f.Name))
+	}
+	r.from.Runs = []*metapb.Run{split.Proto()}
 }
 
 // TestFullCutAfterFailedCut: while the cold tier reads restored runs in the store, a cut with every

@@ -130,7 +130,7 @@
 //
 // # Damaged runs
 //
-// After a restore, the runs that were not fetched are verified slowly in the background
+// After a restore, each run with a file that was not fetched is verified slowly in the background
 // (List.VerifyInBackground). If that verification or a merge finds a damaged run, the coordinator
 // is told, and no further ack lists the run (damage.go). If a checkpoint with the damaged run
 // completed, it would subsume an older checkpoint that may be intact. If the cold tier has not been

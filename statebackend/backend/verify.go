@@ -21,9 +21,9 @@ const (
 	maxPauses = 40
 )
 
-// VerifyInBackground starts to verify the digests of the restored runs that were not fetched. If
-// the verification finds damage, the method Damaged reports it. Only one list of a worker verifies
-// at a time.
+// VerifyInBackground starts to verify the digests of the restored runs, except for the runs whose
+// files are all fetched, because a fetch verifies its file. If the verification finds damage, the
+// method Damaged reports it. Only one list of a worker verifies at a time.
 //
 // The verification is needed because ordinary reads check only the tail of a file and the blocks
 // that they need. Without it, damage in other blocks could stay unnoticed until the older
@@ -34,7 +34,7 @@ func (l *List) VerifyInBackground() {
 	for _, e := range l.mu.entries {
 		if e.copy.Load() != nil { // the run was fetched, which has verified it
 			e.unverified = false
-		} else if !e.own && !e.pinned {
+		} else if !e.own && (!e.pinned || e.hasLinkedFile()) {
 			restored = append(restored, e)
 		}
 	}
@@ -60,6 +60,14 @@ func (l *List) VerifyInBackground() {
 			l.mu.Unlock()
 		}
 	})
+}
+
+// hasLinkedFile reports whether the cold tier reads a file of the restored run e through a hard
+// link to the store. Unlike a fetch, linking a file does not verify it. A run can have files of
+// both kinds, because its last file may be small enough for a pack, and a packed file is always
+// fetched. The caller holds List.mu.
+func (e *entry) hasLinkedFile() bool {
+	return slices.ContainsFunc(e.cold, func(f *coldFile) bool { return f.fetch == nil })
 }
 
 // retryPause is how long List.retry waits before it repeats a read that has failed because of the
