@@ -38,17 +38,13 @@ const (
 	// firstGrace is how long the first try of a savepoint may delay a request of another kind. The
 	// value is less than firstTimeSlice, because a client is waiting for that request.
 	firstGrace = 3 * time.Second
-	// pauseFactor determines how long a savepoint that has given way waits before its next try. The
-	// pause is pauseFactor times the savepoint's time slice, which is how long the savepoint may delay
-	// a periodic checkpoint. If the savepoint has given way to another request before the end of its
-	// time slice, the pause is pauseFactor times the duration of that try. The value 3 leaves three
-	// quarters of the time to periodic checkpoints.
+	// pauseFactor determines the pause of a savepoint that has given way. Before its next try, the
+	// savepoint waits pauseFactor times as long as it has delayed other checkpoints. With the value 3,
+	// periodic checkpoints get three quarters of the time.
 	pauseFactor = 3
-	// maxTimeouts limits the pause between two tries of a savepoint that keeps running out of time.
-	// The pause is pauseFactor times the savepoint's time slice. The time slice doubles after each
-	// such try, until it reaches maxTimeouts times the checkpoint timeout. A try still ends at the
-	// checkpoint timeout. So the last doublings lengthen only the pause, which leaves more time to
-	// periodic checkpoints.
+	// maxTimeouts limits a savepoint's time slice to this many checkpoint timeouts. A try never lasts
+	// longer than one timeout, but the pause after the try is proportional to the time slice
+	// (pauseFactor). Without the limit, that pause would keep doubling.
 	maxTimeouts = 4
 	// maxDoublings limits how often a time slice is doubled, so that the duration can't overflow.
 	maxDoublings = 16
@@ -88,9 +84,9 @@ func (c *Coordinator) Attempts(trigger string) (n int, next time.Time) {
 // ready reports whether a checkpoint may be triggered for r.
 func (c *Coordinator) ready(r request) bool { return !c.waits(r) && !r.pauses() }
 
-// stopIsNext reports whether a queued stop will be served as soon as the checkpoints in progress
-// have ended. A stop without drain is served next only if it is ready (Coordinator.ready). For a
-// queued stop with drain, the result is always true.
+// stopIsNext reports whether a stop is queued and goes before all other requests. A stop with drain
+// always goes first. A stop without drain goes first only if it is ready, that is, if nothing makes
+// it wait.
 func (c *Coordinator) stopIsNext() bool {
 	return slices.ContainsFunc(c.requests, func(r request) bool { return r.drain || r.stops() && c.ready(r) })
 }
@@ -128,9 +124,9 @@ func (c *Coordinator) timeSlice(overruns int) time.Duration {
 	return min(first<<min(overruns, maxDoublings), maxTimeouts*c.config.Timeout)
 }
 
-// ownedBy reports whether p is a savepoint or a full checkpoint that was triggered for r.
-// Checkpoint p may also satisfy requests of another kind, and requests that are pausing between two
-// tries. For those the result is false.
+// ownedBy reports whether p is a savepoint or a full checkpoint that was triggered for r. The
+// result is false if r only shares p, as a request for an ordinary checkpoint can share a
+// savepoint. It is also false if r is pausing between two tries.
 func (p *checkpoint) ownedBy(r request) bool {
 	return isTimeSliced(p.kind) && r.kind == p.kind && !r.pauses()
 }
@@ -216,8 +212,9 @@ func (c *Coordinator) advanceAttempts(now time.Time, effects []Effect) []Effect 
 // checkpoints (I48).
 func (c *Coordinator) endAttempt(now time.Time, p *checkpoint, cause Cause) {
 	if len(p.requests) > 0 || cause == GivenUp {
-		// A periodic checkpoint goes before the next request if p has expired. If p's request was
-		// withdrawn, the periodic checkpoint goes first only if it has become due since p was triggered.
+		// Sinks have committed nothing while p was in progress, so a periodic checkpoint may be overdue.
+		// It goes before the next request if p has expired, or if p was withdrawn after more than one
+		// interval.
 		c.yield = cause == Expired || cause == GivenUp && !now.Before(p.triggeredAt.Add(c.config.Interval))
 	}
 	if p.timeSlice == 0 || cause != Expired && cause != GaveWay && cause != Displaced {

@@ -56,8 +56,7 @@ func (c Cause) counts() bool {
 	return false
 }
 
-// retries reports whether a failure with this cause puts all requests of the failed checkpoint back
-// into the queue. The result is true for causes that give no reason to expect that the next
-// checkpoint fails too, such as the loss of a subtask. For the other causes, retryOrReject decides
-// for each request whether it is tried again.
+// retries reports whether the requests of a checkpoint that has failed with this cause are always
+// tried again. They are if the checkpoint itself was not at fault, as after the loss of a subtask.
+// For the other causes, retryOrReject decides for each request.
 func (c Cause) retries() bool { return !c.counts() && c != JobOver }

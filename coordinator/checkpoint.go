@@ -129,10 +129,9 @@ type checkpoint struct {
 	passed       string
 	closes       bool // its barrier closes a phase of a source; see closing.go
 	defersTimers bool // DeferTimers has been sent
-	// released lists operators by their plan indexes. Subtasks have been waiting for these operators
-	// (PhaseReported.HeldFor), for example because a join needs all rows of a table before it can take
-	// other records. The wait ends once this checkpoint has closed a source's phase. The list is then
-	// sent in NotifyCompleted.Released.
+	// released lists the operators that subtasks need no longer wait for once this checkpoint has
+	// closed a source's phase. An example is a join that has received all rows of its table. The
+	// entries are plan indexes, and are sent in NotifyCompleted.Released.
 	released []int
 	// backlogs has the plan indexes of the joins that still had results to emit when the barrier
 	// passed them (Acked.Backlog).

@@ -17,8 +17,8 @@ import (
 // After a restore, new checkpoints list the restored state files, although the subtasks may not
 // have read those files yet. If one of the files were damaged, every checkpoint since the restore
 // would be damaged too, and the job would need an older one. So while the newest checkpoint lists
-// such unread files (c.unverified), the oldest Config.Retained-1 checkpoints are kept as well.
-// Normally these are the checkpoints before the restored one.
+// such unread files (c.unverified), subsume also keeps the oldest checkpoints, which normally
+// precede the restored one. It keeps at most Config.Retained-1 of them.
 func (c *Coordinator) subsume(effects []Effect) []Effect {
 	oldest := 0
 	for spared := 0; c.unverified && spared < c.config.Retained-1 && oldest < len(c.completed); oldest++ {
@@ -35,16 +35,15 @@ func (c *Coordinator) needed(p *metapb.CheckpointPointer) bool {
 	return len(p.Pins) > 0 || p.CheckpointId == uint64(c.kept) && c.phase < PhaseCommitting
 }
 
-// deletePointers removes the checkpoints in c.completed[from:] from the HA store. It spares the
-// checkpoints that are still needed, such as pinned ones (Coordinator.needed). Of the other
-// checkpoints it spares as many as the parameter keep says, starting with the newest. The removal
-// of a single checkpoint may be deferred to save a transaction (maxDeferInterval). The files of the
-// removed checkpoints are deleted later, by pointersDeleted.
+// deletePointers removes old checkpoints from the HA store. Their files are deleted later, by
+// pointersDeleted. It considers only c.completed[from:], and it never removes a checkpoint that is
+// pinned or being preloaded. The parameter keep says how many of the others remain; the newest ones
+// do.
 //
-// Unless the parameter keep is 0, two more rules apply. If the newest checkpoint is damaged, all
-// intact checkpoints are spared. If they were not spared, the checkpoints that list the damaged
-// file would subsume the last checkpoint that can be restored (I52). For the same reason, while
-// files of a checkpoint are suspect, the checkpoints before that one are spared.
+// If the newest checkpoint is damaged or suspect, older checkpoints that may be intact remain too.
+// Otherwise a series of damaged checkpoints would subsume the last one that can be restored (I52).
+// This protection is off if keep is 0, which the clean-up of an ended job uses to delete
+// everything.
 func (c *Coordinator) deletePointers(from, keep int, effects []Effect) []Effect {
 	var ids []stream.CheckpointID
 	var last Completed
@@ -254,8 +253,9 @@ func (c *Coordinator) jobEnded(now time.Time, e JobEnded, effects []Effect) []Ef
 		c.members[i].status = lost
 	}
 	clear(c.attempts)
-	// The job's attempts must now count as dead, so that their files can be deleted. c.dead reports an
-	// attempt as dead only if it is not in c.attempts and the field c.assigned is true.
+	// The job has ended, so all its attempts are dead, even those that this leader has never seen.
+	// Coordinator.dead reports no attempt as dead until c.assigned is set, so their files could not be
+	// deleted without this line.
 	c.assigned = true
 	c.notifyAt = time.Time{}
 	// A search for orphaned files normally waits until replaced attempts have stopped writing. No

@@ -41,15 +41,18 @@ import (
 // previous report of the same execution.
 type PhaseReported struct {
 	Execution job.Execution
-	// HeldFor lists the operators that the subtask is waiting for, by their plan indexes. If the
-	// subtask is a source's reader, these are downstream operators that need other input before they
-	// can take the reader's records. If the subtask keeps the rows of a table, these are the sources
-	// that are reloading the table, that is, reading all its rows again (job.Reload).
+	// HeldFor lists the operators that the subtask is waiting for, by their plan indexes.
+	//
+	// A source's reader waits for a downstream operator that needs other input first. For example, the
+	// reader of orders waits for a join until that join has all rows of its table of customers.
+	//
+	// A subtask that keeps the rows of a table waits for the table's source while that source reads
+	// all rows again (job.Reload).
 	HeldFor []int
 	// Loaded says that the subtask has done its part in loading a table. A source's reader sets Loaded
-	// when it has emitted its share of the table's initial rows. An operator that keeps the rows of a
-	// table sets Loaded when it has no outdated rows left. Rows are outdated if the table is being
-	// read again (job.Reload), and they stem from before that reload.
+	// when it has emitted its share of the table's initial rows. While a table is read again
+	// (job.Reload), an operator that keeps the table's rows sets Loaded when it has no rows left from
+	// before the reload.
 	Loaded bool
 	// Finished says that the subtask is waiting for a checkpoint that closes a phase. A source's split
 	// enumerator sets Finished when all its readers have finished the current phase. A reader sets
@@ -107,15 +110,15 @@ func (c *Coordinator) closing() (closes bool, released []int) {
 	return closes || len(released) > 0, released
 }
 
-// satisfied reports whether subtasks may stop waiting for an operator. The parameter operator is a
-// plan index from PhaseReported.HeldFor. There are two cases.
+// satisfied reports whether subtasks may stop waiting for an operator, whose plan index they have
+// reported in PhaseReported.HeldFor.
 //
-// If the graph has a SourceDependency for the operator, the operator needs all input from certain
-// sources first. The result is true when those sources have ended. If the operator is a join with a
-// table, it is enough that the table has been loaded.
+// Usually the operator needs all input from certain sources first (job.SourceDependency). The wait
+// is over when those sources have ended, or, for a join with a table, when the table has been
+// loaded.
 //
-// If the graph has no such dependency, the operator is itself a source, which is reading its table
-// again (job.Reload). The result is true when that source has ended or has loaded the table.
+// Otherwise the operator is a source that reads its table again (job.Reload). The wait is over when
+// that source has ended or has loaded the table.
 func (c *Coordinator) satisfied(operator int) bool {
 	h := job.SourceDependency{Awaited: []int{operator}, Table: true}
 	if i := slices.IndexFunc(c.graph.SourceDependencies, func(h job.SourceDependency) bool { return h.Operator == operator }); i >= 0 {

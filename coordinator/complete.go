@@ -82,9 +82,9 @@ func (c *Coordinator) pendingPart(id stream.CheckpointID, e job.Execution) *part
 	return t
 }
 
-// ImplausibleAck returns the reason why a correct subtask can't have sent an ack of checkpoint id
-// from execution e. It returns "" if the ack is plausible. A late ack is plausible, although it has
-// no effect.
+// ImplausibleAck checks whether a correct subtask with execution e can have sent an ack of
+// checkpoint id. It returns "" if so, and otherwise the reason why not. A late ack is plausible,
+// although it has no effect.
 func (c *Coordinator) ImplausibleAck(id stream.CheckpointID, e job.Execution) string {
 	switch p := c.find(id); {
 	case c.phase == PhaseNew: // before TookOver, the coordinator knows no checkpoints

@@ -83,16 +83,12 @@ type NotifyCompleted struct {
 	To       []job.Execution
 	// Oldest is the oldest checkpoint that the job may still be restored from.
 	Oldest stream.CheckpointID
-	// ClosesPhase marks a second notification for the same checkpoint. This notification asks for no
-	// commit. It says that all records before the checkpoint's barrier have been processed, and that
-	// all subtasks have committed the checkpoint. Sources that wait between two phases may then
-	// continue (closing.go).
+	// ClosesPhase tells sources that wait between two of their phases that they may continue
+	// (closing.go). It is set only in a second notification for the same checkpoint, which is sent
+	// when all subtasks have committed that checkpoint.
 	//
-	// Released is set only together with ClosesPhase. It has the plan indexes of the operators that
-	// subtasks need no longer wait for (PhaseReported.HeldFor). There are two kinds of such operators.
-	// The first kind had to wait for all input from certain sources, and now has that input
-	// (job.SourceDependency). The second kind is a source that has finished reading its table again
-	// (job.Reload).
+	// Released accompanies ClosesPhase. It lists the operators that subtasks have been waiting for
+	// (PhaseReported.HeldFor) and that are now ready, by their plan indexes.
 	ClosesPhase bool
 	Released    []int
 	// Paused has the plan indexes of the sources that must pause, because a join downstream still had
@@ -140,15 +136,14 @@ type FailJob struct{ Reason string }
 type CheckFolder struct {
 	Newest      stream.CheckpointID // the checkpoint that a restart would restore, or 0
 	Incarnation job.Incarnation
-	// Fail is "" unless too many checkpoints have failed. In that case it is the reason for the
-	// failover that is to follow the check. The job fails over only if the folder exists, because the
-	// job can't be restored without the folder.
+	// Fail is set if so many checkpoints have failed that the job should fail over. It holds the
+	// reason for that failover. The job fails over only if the check finds the folder, because the job
+	// can't be restored without it.
 	Fail string
-	// Restart holds a Refused response that is not sent until the folder has been checked. The field
-	// is set only if a request with CheckpointRequested.Restart, such as for a rescale, could not get
-	// a checkpoint. The response must wait because the job restarts after any response to such a
-	// request, even after Refused. If the job can be restored, the response is sent after the check.
-	// If not, the request is queued again.
+	// Restart is set if a rescale has asked for a checkpoint and could not get one
+	// (CheckpointRequested.Restart). It holds the refusal, which has not been sent yet. The rescale
+	// restarts the job as soon as it gets the refusal, so the coordinator sends the refusal only if
+	// the check shows that the job can be restored. Otherwise the request is queued again.
 	Restart Refused
 }
 

@@ -49,9 +49,9 @@ type TookOver struct {
 	// An earlier leader has obtained that state from Coordinator.Integrity.
 	SubmittedAt time.Time
 	Integrity   *metapb.Integrity
-	// Ended is set if the job has already ended, in which case JobEnded follows. An earlier leader may
-	// already have begun the clean-up, and may have deleted files of the newest checkpoint. The
-	// absence of those files must not be reported as damage.
+	// Ended is set if the job ended under an earlier leader; a JobEnded event then follows. That
+	// leader may already have deleted files of the newest checkpoint in its clean-up. The coordinator
+	// therefore does not verify the files, because it would report the deleted ones as damaged.
 	Ended bool
 }
 
@@ -170,19 +170,21 @@ type CheckpointRequested struct {
 }
 
 // Withdrawn cancels the request with this TriggerID. The response is Refused, and the job
-// continues. The event has no effect in three cases: if the request's checkpoint can no longer be
-// aborted, if the request is a stop with drain, and if it is a stop that is being served by the
-// checkpoint at the end of the job's input.
+// continues.
+//
+// The event is ignored if it comes too late, because the request's checkpoint can no longer be
+// aborted. It is also ignored for a stop that can't be undone: a stop with drain, or a stop that
+// has coincided with the end of the job's input.
 type Withdrawn struct{ TriggerID, Reason string }
 
-// Unpinned removes a pin, which has kept a checkpoint from being deleted. It is sent in two cases.
-// Either copying the checkpoint to a savepoint has ended, and the success or failure has been
-// persisted. Or a job that was started from the checkpoint no longer needs it.
+// Unpinned removes a pin, which has kept a checkpoint from being deleted. A savepoint's pin is
+// removed when the copy has ended and its result has been persisted. Another job's pin is removed
+// when that job no longer needs the checkpoint that it was started from.
 type Unpinned struct {
 	ID        stream.CheckpointID
 	TriggerID string
-	// Keep says that the pin belonged to a stop whose checkpoint was not copied to a savepoint. That
-	// checkpoint, which is the job's newest, is then kept when the job ends, regardless of Retention.
+	// Keep is set if the job was stopped, but no savepoint was written. The stop's checkpoint is then
+	// the snapshot from which the job can continue, so it is kept regardless of Retention.
 	Keep bool
 }
 
@@ -220,24 +222,22 @@ type Acked struct {
 	// Operators are the snapshots of the subtask's chained operators. Each contains only this
 	// subtask's state.
 	Operators []*metapb.OperatorSnapshot
-	// StillReads names files that the running subtask still reads, although they belong to none of the
-	// sorted runs in this ack. These files hold in-flight records of the restored checkpoint that the
-	// subtask has not consumed yet. Names are relative to the job's checkpoint folder, or absolute for
-	// files of another job.
+	// StillReads names files that must not be deleted, although no run of this ack has them. They hold
+	// in-flight records of the restored checkpoint, and the running subtask has not finished reading
+	// them. Names are relative to the job's checkpoint folder, or absolute for files of another job.
 	StillReads []string
 	NewBytes   uint64
 	Timings    Timings
 	// Unverified reports that the ack lists restored state files that have not been read since the
 	// restore, and so may be damaged.
 	Unverified bool
-	// Unrepaired says why the subtask could not repair a damaged run. A Repair has asked the subtask
-	// to write the run's content again, but this ack still lists the damaged run. Unrepaired is "" if
-	// the ack lists no such run.
+	// Unrepaired is set if a Repair has asked the subtask to replace a damaged run, and the subtask
+	// could not do so. It gives the reason. The ack then still lists the damaged run.
 	Unrepaired string
-	// Passed is normally "". A record may be suspected of making the job fail (a poison record). If
-	// the subtask is a source that has read such a record before the barrier, Passed identifies the
-	// record. The completion of the checkpoint then proves that the job has processed the record
-	// without failing.
+	// Passed concerns a poison record, that is, a record that is suspected of making the job fail. If
+	// this subtask is a source and has read that record before the barrier, Passed is the record's id.
+	// Otherwise it is "". If the checkpoint then completes, the job has processed the record without
+	// failing.
 	Passed string
 	// Backlog reports that the subtask's first operator is a join that has not yet emitted all results
 	// of the records before the barrier; see closing.go.

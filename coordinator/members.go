@@ -60,9 +60,9 @@ func (c *Coordinator) deployed(now time.Time, e Deployed, effects []Effect) []Ef
 }
 
 // newestUsable returns the checkpoint from which recovery starts, or nil. That is the newest
-// completed checkpoint that has not been marked as unusable (its field Metadata is not nil). The
-// verification does not mark checkpoints, so the result may list a file that the verification has
-// found damaged.
+// completed checkpoint whose field Metadata is set. The field is nil only if a takeover or a
+// restore has found the checkpoint damaged. Damage that the verification has found does not count
+// here; see NewestWhole for that.
 func (c *Coordinator) newestUsable() *Completed {
 	for i := len(c.completed) - 1; i >= 0; i-- {
 		if c.completed[i].Metadata != nil {
@@ -135,9 +135,9 @@ func (c *Coordinator) assign(
 		c.members = append(c.members, m)
 	}
 	if !slices.EqualFunc(old, c.members, func(a, b member) bool { return a.execution.Subtask == b.execution.Subtask }) {
-		// The job was rescaled, so the sinks' uncommitted transactions have moved to other subtasks. A
-		// subtask may now hold transactions that its predecessor with the same index never had. The
-		// coordinator therefore forgets which checkpoints the subtasks have committed.
+		// The job was rescaled, so the sinks' uncommitted transactions have been redistributed among the
+		// subtasks. What a subtask had committed before says nothing about the transactions that it holds
+		// now. The coordinator therefore forgets those commits.
 		for i := range c.members {
 			c.members[i].committed, c.members[i].restored = 0, 0
 		}

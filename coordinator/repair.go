@@ -29,15 +29,15 @@ import (
 // (Coordinator.stateDamaged). A rescale waits even in this case.
 
 const (
-	// repairTries is the number of unsuccessful checkpoints after which the coordinator reports that a
-	// repair has not worked. A checkpoint is unsuccessful if it fails, or if it completes and still
-	// lists a damaged file. The two cases are counted separately. One try is not enough, because the
-	// checkpoint's barrier may reach a subtask before the Repair message does.
+	// repairTries is how often a repair is tried before the coordinator reports that it has not
+	// worked. One try is not enough, because the checkpoint's barrier may reach a subtask before the
+	// Repair message does. Checkpoints that fail, and checkpoints that complete with the damaged file,
+	// are counted separately against this limit.
 	repairTries = 2
-	// maxRelapses limits the repairs on a storage that keeps corrupting files. A relapse is the
-	// discovery of damage in a file that was written during the current verification pass. Once a pass
-	// has had maxRelapses relapses, each repair is delayed by repairPause. A repair may write the
-	// job's whole state, so without the delay such a storage would keep the job busy with repairs.
+	// maxRelapses limits the repairs on a storage that keeps corrupting files. A relapse occurs when a
+	// verification pass finds damage in a file that was written during that same pass. After
+	// maxRelapses relapses, each repair is delayed by repairPause. A repair may write the job's whole
+	// state, so without the delay such a storage would keep the job busy with repairs.
 	maxRelapses = 3
 	repairPause = 10 * time.Minute
 )
@@ -51,10 +51,9 @@ func (c *Coordinator) StateAtRisk() bool {
 	return c.stateDamaged() || c.Suspected() || c.sourceAtRisk()
 }
 
-// stateDamaged is like Damaged, but ignores a damaged _metadata, because a restart under this
-// leader normally does not read that file. The coordinator has the file's content in memory, and
-// the workers get their parts of it in the Deploy messages. A worker reads the file itself only if
-// its share of the state that is stored inside the _metadata is large (restore/delivery.go).
+// stateDamaged is like Damaged, but ignores a damaged _metadata. A restart under this leader
+// normally does not read that file, because the coordinator has its content in memory and sends it
+// to the workers. Only a worker with much inline state reads the file itself (restore/delivery.go).
 func (c *Coordinator) stateDamaged() bool {
 	return slices.ContainsFunc(c.verification.state.Damaged, func(d *metapb.DamagedFile) bool { return d.Operator != "" })
 }
@@ -120,9 +119,8 @@ func (v *verification) repairFailed(p *checkpoint, cause Cause, reason string, e
 	return v.alert(fmt.Sprintf("its checkpoints fail (%v: %s)", cause, reason), effects)
 }
 
-// repairDue reports whether a checkpoint must be triggered to repair the known damage. That is so
-// if a repair is expected, and the first checkpoint that can perform it (verification.repairFrom)
-// has not been triggered yet.
+// repairDue reports whether a checkpoint must be triggered now to repair damage. That is so if no
+// checkpoint has been triggered since the repair was scheduled (verification.repairFrom).
 func (c *Coordinator) repairDue() bool { return c.next <= c.verification.repairFrom }
 
 // requestRepair emits Repair for the runs in damaged files, unless repairs are paused
@@ -180,9 +178,9 @@ func (v *verification) repaired(now time.Time, by uint64, is func(*metapb.Damage
 	s.RepairedFiles += uint64(len(files))
 	s.Repaired = slices.Concat(files, s.Repaired)
 	s.Repaired = s.Repaired[:min(len(s.Repaired), maxListed)]
-	// The pass must still read the files that have replaced the damaged ones. It finds new files only
-	// when it begins another round (fillQueue), and it may already have used all maxRounds rounds. The
-	// count of rounds is therefore lowered, so that another round can begin.
+	// The pass must also verify the files that have replaced the damaged ones. It picks up new files
+	// only at the start of a round, and it may have used up its rounds (maxRounds). Lowering the count
+	// allows it more rounds.
 	v.rounds = min(v.rounds, 1)
 	return append(effects, Verdict{Repaired, files})
 }

@@ -50,10 +50,10 @@ const lastTaken = "the job has taken its last checkpoint"
 func (c *Coordinator) checkpointRequested(now time.Time, e CheckpointRequested, effects []Effect) []Effect {
 	switch {
 	case c.phase == PhaseCommitting && e.Restart:
-		// This request is for a restart, such as a rescale. The job has taken its terminal checkpoint, so
-		// the request will get no checkpoint. But any response, even Refused, makes the job restart from
-		// its newest checkpoint. The coordinator therefore sends Refused only if the newest checkpoint
-		// can be restored (I53). Otherwise the request stays queued until the job has ended.
+		// A rescale has asked for a checkpoint, but none follows the terminal checkpoint. The request
+		// must be refused, and the rescale then restarts the job from its newest checkpoint. If that
+		// checkpoint may be damaged, the refusal is withheld, and the request stays queued until the job
+		// has ended (I53).
 		if !c.Unrestorable() {
 			return c.checkFolder(now, CheckFolder{Restart: Refused{e.TriggerID, lastTaken}}, effects)
 		}
@@ -217,13 +217,11 @@ func (c *Coordinator) retryOrReject(now time.Time, p *checkpoint, cause Cause, r
 	return effects
 }
 
-// withdrawn ends a request that its client has withdrawn, and responds with Refused. It does
-// nothing for a stop with drain, for a stop that is being served by the terminal checkpoint, or if
-// the request's checkpoint can no longer be aborted.
+// withdrawn handles a request that its client has withdrawn, as the event Withdrawn describes.
 //
-// If the request is for a savepoint or a stop, and a checkpoint of that kind is in progress for it,
-// withdrawn also aborts the checkpoint. The checkpoint continues, however, if another request of
-// the same kind needs it, or if an older checkpoint is in progress (see abortsAlone).
+// If a savepoint or a stop is in progress only for this request, its checkpoint is aborted. The
+// checkpoint continues, however, while an older checkpoint is in progress, because the abort would
+// make the older one hang (abortsAlone).
 func (c *Coordinator) withdrawn(now time.Time, e Withdrawn, effects []Effect) []Effect {
 	r, p := c.findRequest(e.TriggerID)
 	is := func(o request) bool { return o == r }

@@ -40,16 +40,16 @@ type Coordinator struct {
 	// subsumed lists the checkpoints that are being removed from the HA store.
 	subsumed       []stream.CheckpointID
 	deferredDelete *Completed // a subsumed checkpoint whose pointer the next CommitPointer deletes, or nil
-	// deferredUntil is the time until which the coordinator waits for that CommitPointer. It then
-	// deletes the pointer of deferredDelete in a separate transaction. The time is zero if no deletion
-	// is waiting.
+	// deferredUntil limits how long the deletion of deferredDelete is deferred. If no CommitPointer
+	// has been emitted by that time, the pointer is deleted in a transaction of its own. The time is
+	// zero if no deletion is deferred.
 	deferredUntil time.Time
 	// kept is the checkpoint that must not be subsumed, because workers are preloading its files. It
 	// is 0 if there is none. The event Kept sets it.
 	kept stream.CheckpointID
-	// terminal is a copy of the terminal checkpoint's _metadata. It is set only when that checkpoint
-	// is marked as damaged, because the marking clears the checkpoint's Completed.Metadata. If the job
-	// still finishes, it takes its named results (like Flink's accumulators) from this copy.
+	// terminal preserves the _metadata of the terminal checkpoint if that checkpoint is marked as
+	// damaged, which clears its Completed.Metadata. The job may still finish, and then needs the named
+	// results (like Flink's accumulators) that the _metadata contains.
 	terminal *metapb.CheckpointMetadata
 	registry *registry
 	writing  map[stream.CheckpointID]bool // checkpoints whose _metadata is being written
@@ -74,9 +74,9 @@ type Coordinator struct {
 
 	// The following fields schedule requests against periodic checkpoints; see attempts.go.
 	yield bool // a periodic checkpoint goes before the next request
-	// usual estimates how long an ordinary checkpoint takes, and so how much time a savepoint needs to
-	// write its state. It is the duration of the last completed checkpoint of the kind
-	// stream.CheckpointBarrier. Checkpoints that were taken to close a source's phase are not counted.
+	// usual is the duration of the last ordinary checkpoint. It serves as an estimate of the time that
+	// a savepoint needs to write its state (attempts.go). A checkpoint is ordinary if it is of the
+	// kind stream.CheckpointBarrier and does not close a source's phase.
 	usual time.Duration
 	// pausedUntil holds, for savepoints and for full checkpoints, the time before which no new request
 	// of that kind is served. The time is set when a checkpoint of that kind has expired or given way,
@@ -95,9 +95,8 @@ type Coordinator struct {
 	closeAt time.Time // earliest time of the next checkpoint that only closes a phase
 
 	triggerAt time.Time // earliest time of the next periodic or terminal checkpoint
-	// restarted says that subtasks are starting from one of the job's own checkpoints, so that the
-	// next periodic checkpoint comes early (firstTrigger). It is not set for a deployment with
-	// Deployed.Diagnosing.
+	// restarted makes the next periodic checkpoint come early (firstTrigger). It is set when subtasks
+	// restart from one of the job's own checkpoints, unless Deployed.Diagnosing is set.
 	restarted bool
 	abortedAt time.Time // when a checkpoint last failed
 	notifyAt  time.Time // when to repeat the terminal notification; zero = never
@@ -156,10 +155,9 @@ type member struct {
 	status    memberStatus
 	role      role
 	committed stream.CheckpointID // highest checkpoint id that it has reported in Committed
-	// restores is the id of the checkpoint from which the execution restores its state. The field
-	// restored is set to the same id when the execution reports that it is running. The sinks of an
-	// execution commit the restored checkpoint before that report, so the id in the field restored
-	// counts as committed.
+	// restores is the id of the checkpoint from which the execution was told to restore its state. The
+	// field restored gets the same id once the execution is running. By then the execution's sinks
+	// have committed that checkpoint, so CommittedBy counts it as committed.
 	restores, restored stream.CheckpointID
 	phase              PhaseReported // the execution's last report about the phases of its source
 }

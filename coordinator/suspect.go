@@ -35,8 +35,8 @@ func (c *Coordinator) suspectNamed(now time.Time, s *metapb.Suspects, effects []
 	named := storedFiles(d)
 	maps.DeleteFunc(named, func(at string, f *StoredFile) bool {
 		name := path.Base(at)
-		// The report names most files without their folder. It names a _metadata as {job
-		// id}/chk-{id}/_metadata, because other jobs have a _metadata with the same relative path.
+		// The report names a file without its folder. The exception is a _metadata, because every
+		// checkpoint of every job has a file of that name. The report names it as JOB/chk-N/_metadata.
 		if at == d.metadataObject() {
 			name = path.Join(string(c.identity.JobID), at)
 		}

@@ -169,9 +169,9 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 // effect lets the checkpoint's barrier pass before the operators' due timers have fired, so that
 // the checkpoint completes sooner.
 //
-// A checkpoint counts as awaited if it serves a request, or if any request is still queued. A stop
-// is counted here only if it has CheckpointRequested.LeaveTimers. If the job was started from a
-// snapshot, as in an upgrade, the job's first checkpoint counts as awaited too.
+// Somebody waits for a checkpoint if it serves a request, or if a request is queued behind it. An
+// upgrade waits for the first checkpoint of the job that it has started, so the first checkpoint of
+// any job that was started from a snapshot counts too.
 //
 // Some checkpoints must include the results of the due timers, and so never defer them: the
 // terminal checkpoint, a checkpoint that closes a source's phase, and a stop without

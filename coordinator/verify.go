@@ -40,8 +40,8 @@ type verification struct {
 	// suspect. While files are suspect, older checkpoints are not subsumed, because they may be the
 	// only intact ones.
 	suspectedIn uint64
-	// stale says that the file in the field reading was marked as suspect after its read had begun.
-	// The read may have missed the damage, so the file is read again even if it was found intact.
+	// stale is set if a file becomes suspect while it is being read. That read may have missed the
+	// damage, so the file is read again even if it was found intact.
 	stale  bool
 	newest uint64                 // the id of the newest checkpoint
 	files  map[string]*StoredFile // the files of that checkpoint, by path
@@ -60,10 +60,9 @@ type verification struct {
 	unreadable map[string]string // the error of each file that could not be read
 	againAt    time.Time         // when damaged and unreadable files are next queued for a read
 
-	// repairFrom is the id of the first checkpoint that is expected to repair all known damage. Only a
-	// checkpoint that is triggered after the latest damage was found can do that. If that checkpoint
-	// does not repair the damage, the id moves to a later checkpoint for another try. The id is 0 if
-	// no repair is expected.
+	// repairFrom is the id of the checkpoint that is expected to repair the known damage, or 0 if no
+	// repair is expected. It is the first checkpoint that is triggered after the damage was found. If
+	// that checkpoint leaves the damage unrepaired, repairFrom moves to a later one.
 	repairFrom stream.CheckpointID
 	repairs    int // number of checkpoints that have completed without repairing the damage
 	failures   int // number of checkpoints that have failed during the repair
@@ -201,9 +200,8 @@ func (v *verification) end(now time.Time) {
 	s.ProvedAtMs, s.SinceMs, s.BeganAtMs = now.UnixMilli(), s.BeganAtMs, 0
 	s.CheckpointId, s.Files, s.Bytes = v.target, s.FilesRead, s.BytesRead
 	for path := range v.ofTarget { // the order does not matter
-		// v.target is the checkpoint whose files the pass has queued last. The pass has skipped a file of
-		// v.target if a newer checkpoint dropped that file before it was read. In that case v.target is
-		// not fully verified, so the result names no checkpoint.
+		// The result names a checkpoint only if the pass has read all its files. The pass skips a file of
+		// v.target if a newer checkpoint drops that file before it is read.
 		if !v.read[path] {
 			s.CheckpointId = 0
 		}
@@ -313,9 +311,9 @@ func (c *Coordinator) fileVerified(now time.Time, e FileVerified, effects []Effe
 // store. The result is nil if periodic verification is disabled, no pass is in progress, and none
 // has ended.
 //
-// The result names no unreadable files, and at most maxListed damaged ones. A new leader must read
-// the omitted files again, and it continues the pass at the path in the field NextFile. That field
-// is therefore lowered to the smallest path of an omitted file.
+// To keep the entry small, the result omits unreadable files, and lists at most maxListed damaged
+// ones. A new leader must find the omitted files again. It continues the pass at the path NextFile,
+// so NextFile is set back to the first omitted file.
 func (c *Coordinator) Integrity() *metapb.Integrity {
 	v := &c.verification
 	if c.config.VerifyInterval == 0 && v.state.BeganAtMs == 0 && v.state.ProvedAtMs == 0 {

@@ -33,13 +33,11 @@ const (
 // standbyCopies records on which TaskManager the standby copy of each slot is kept. That
 // TaskManager is called the copy's place. Each slice is indexed by slot.
 type standbyCopies struct {
-	// The field placed has the TaskManager that the slot pool has granted for each copy. While the
-	// field pending is set, the pool has not responded yet, and the field placed has the TaskManagers
-	// that the graph has asked for.
+	// The field placed has the TaskManager that the slot pool has granted for each copy. While a
+	// request to the pool is pending, it has the TaskManagers that the graph has asked for instead.
 	//
-	// A slot without keyed subtasks needs no copy. The field placed has an entry for such a slot
-	// anyway, because the slot's subtasks also need a TaskManager on which to restart if their host is
-	// lost.
+	// Even a slot without keyed state gets a place, because its subtasks also need a TaskManager on
+	// which to restart if their host is lost.
 	placed  []Slot
 	noSlot  []bool
 	pending bool
@@ -122,7 +120,7 @@ func (s *step) relocateCopies(e RelocateCopies) {
 
 // adoptCopies records that a TaskManager has kept the standby copies of the given slots under an
 // earlier leader. The copies then stay on that TaskManager, and are not downloaded again elsewhere.
-// adoptCopies acts only while new copies are paused (see expectCopies).
+// A report counts only during the pause that follows the takeover (see expectCopies).
 //
 // If the TaskManager registers after the takeover has ended, the graph stops the worker that has
 // kept the copies, and starts a new one on the same TaskManager. The new worker finds the files in
@@ -262,14 +260,13 @@ func (s *step) advanceCopies() {
 	}
 }
 
-// activateCopies puts the standby copies into effect on the TaskManagers that the slot pool has
-// granted. It does so by setting the field active from the field placed. The workers then keep the
-// copies on these TaskManagers.
+// activateCopies lets the workers keep the standby copies on the TaskManagers that the slot pool
+// has granted.
 //
-// No new copy is activated during the pause after a takeover or a failure (see pausedUntil). But
-// the subtasks of a slot may have restarted on the TaskManager that keeps the slot's copy. Such a
-// copy is dropped even during the pause, because a loss of that TaskManager would destroy both the
-// subtasks and their copy (I63).
+// During the pause after a takeover or a failure (see pausedUntil), no new copy is activated, but a
+// copy may be dropped. That happens if the subtasks of a slot have restarted on the TaskManager
+// that keeps the slot's copy. The copy is then useless, because a loss of that TaskManager would
+// destroy both (I63).
 func (s *step) activateCopies() {
 	c := &s.copies
 	next := make([]Slot, s.graph.KeyedSlots())

@@ -66,8 +66,8 @@ type PersistIncarnation struct {
 	Slots    []string // TaskManager of each slot
 }
 
-// TakenOver reports that a new leader has decided which regions keep running. Among the effects of
-// one call of Step, only StopWorker can come before TakenOver.
+// TakenOver reports that a new leader has decided which regions keep running. It precedes all
+// effects that adopt or restart those regions.
 type TakenOver struct {
 	Adopted, Restarted int      // numbers of subtasks
 	Reasons            []string // why each restarted region was not adopted
@@ -140,8 +140,8 @@ type SetTimer struct{ At time.Time }
 // RescalePreloads asks the JobMaster to start a preload: while the job keeps running, the workers
 // of its next deployment download the job's state. Graph.Preloading returns the slots of that
 // deployment. The response is Preloaded. The effect is emitted again if one of those slots has to
-// be replaced, or if slots are added. The field Own is false if a Rescale event has requested the
-// next deployment, and true otherwise.
+// be replaced, or if slots are added. The field Own is true if the graph has begun this change
+// itself, without a Rescale event.
 type RescalePreloads struct{ Own bool }
 
 // HandOverReady is the response to PrepareHandOver. It recommends a placement for the job that

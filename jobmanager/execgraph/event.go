@@ -164,9 +164,8 @@ type FailRegions struct {
 }
 
 // CheckpointCompleted reports that the job has completed a checkpoint, and that the next one is due
-// at NextDue. The restart strategy may forget old failures once a job has made progress for long
-// enough. A job makes progress only while it completes checkpoints. So if no further checkpoint
-// completes, the running time after NextDue does not count as progress (see endRun).
+// at NextDue. The graph uses the event to measure for how long the job has made progress, because
+// the restart strategy forgets old failures after enough progress (see endRun).
 type CheckpointCompleted struct{ NextDue time.Time }
 
 // RestartNow restarts the region with the index Region, because the cause of its failures was
@@ -185,9 +184,9 @@ type ResultPersisted struct{ State JobState }
 // Rescale changes the job's parallelism. The field Graph is the job graph with the new parallelism.
 // It must have the same plan of operators (job.Graph.Plan) as the current job graph.
 //
-// The response is normally RescaleReady or RescaleFailed. If the parallelism is already the
-// requested one, the response is Rescaled. If no region is deployed when the event arrives, the
-// graph skips RescaleReady, and emits Rescaled once the job runs with the new parallelism.
+// The graph first prepares slots and workers, and responds with RescaleReady or RescaleFailed. It
+// skips that preparation if no region is deployed, or if the job has the requested parallelism
+// already. The only response is then Rescaled.
 type Rescale struct {
 	Graph *job.Graph
 	// Fewer, if true, lets the job run with fewer slots than Graph needs. The job scales up when

@@ -136,11 +136,10 @@ func (s *step) maybeStopped(r *region) {
 // counted separately, a single fault could use up all restarts of a job (I59).
 const incidentWindow = time.Second
 
-// linkWindow is the time within which a failed data connection and a second failure count as one
-// failure for the restart strategy. The second failure must be another failed connection or a lost
-// process, and both failures must involve the same TaskManager. linkWindow is longer than
-// incidentWindow because each region has its own connections, whose deadlines expire at different
-// times.
+// linkWindow is like incidentWindow, for a failed data connection. Another failed connection or a
+// lost process counts as the same failure if it happens within linkWindow and involves the same
+// TaskManager. This window is longer because each region has its own connections, whose deadlines
+// expire at different times.
 const linkWindow = 10 * time.Second
 
 // scheduleRestart sets the end of the back-off for a region that has stopped. It fails the job if
@@ -219,10 +218,9 @@ func (s *step) joinsIncident(r *region) bool {
 		(endsAt(r.cause, in.cause, in.lost) || endsAt(in.cause, r.cause, r.lost)) && apart < linkWindow
 }
 
-// endsAt reports whether a failed data connection has one of its ends at the TaskManager of another
-// failure. The result is false if the parameter link is no failed connection. It is also false
-// unless the other failure is a failed connection too, or the loss of a process, which the caller
-// indicates with the parameter lost.
+// endsAt reports whether link is a failed data connection that the failure other can explain. That
+// is so if other is a lost process (the parameter lost) or a failed connection too, and both
+// failures involve the same TaskManager.
 func endsAt(link, other Failure, lost bool) bool {
 	if link.Peer == "" || other.Peer == "" && !lost {
 		return false

@@ -295,11 +295,10 @@ type Config struct {
 	// SameFault, if set, reports whether two consecutive failures have the same cause. If they do, the
 	// restart strategy does not count the second failure.
 	SameFault func(previous, next Failure) bool
-	// StateAtRisk, if set, reports whether a restart might lose state. That is the case if the running
-	// subtasks may hold state that no restorable checkpoint contains. A move or a rescale sometimes
-	// has to stop the job without taking a checkpoint first. While StateAtRisk returns true, the graph
-	// postpones such a stop if any region is running (I53). The caller must send a Tick when the risk
-	// has ended, so that a postponed move to other TaskManagers continues.
+	// StateAtRisk, if set, reports whether the running subtasks may hold state that no restorable
+	// checkpoint contains. While it returns true, the graph does not stop running subtasks for a move
+	// or a rescale without a checkpoint (I53). The caller must send a Tick when the risk has ended, so
+	// that a postponed move continues.
 	StateAtRisk func() bool
 	// StateBytes, if set, returns the size of the keyed state of each vertex. The graph uses the sizes
 	// to place subtasks where most of their state is.
@@ -308,9 +307,9 @@ type Config struct {
 	CanPreload bool
 	// Copies says that the job keeps standby copies of its state on other TaskManagers.
 	Copies bool
-	// CopiesPause is how long the work on standby copies pauses. There are two such pauses. After a
-	// takeover by a new leader, the job makes no new copies. After a failure, the job makes no new
-	// copies and does not update the existing ones. The default is 10 s.
+	// CopiesPause is how long the job creates no new standby copies after a takeover by a new leader,
+	// or after a failure. After a failure, the existing copies are not updated for that time either.
+	// The default is 10 s.
 	CopiesPause time.Duration
 	// ConfirmTimeout is how long workers have to confirm that they know this leader. The default is
 	// 5 s.
@@ -380,10 +379,9 @@ type Graph struct {
 	roundRegions      []*region
 	slotsMissingSince time.Time // zero if no slot is missing
 	slotsReported     bool      // the lack of slots has been reported as a failure
-	// slotsUnconfirmed is set at the end of a takeover in which some region must restart. It stays set
-	// until the new leader's slot pool responds to the request for the slots that the job had under
-	// the previous leader. No region is deployed meanwhile, because the pool may have given some of
-	// those slots to another job.
+	// slotsUnconfirmed keeps regions from being deployed after a takeover. The new leader's slot pool
+	// may have given some of the job's previous slots to another job, so the job requests these slots
+	// again. The field is cleared when the pool has responded.
 	slotsUnconfirmed bool
 	requests         uint64 // number of RequestSlots emitted
 	// currentRequest is the Number of the RequestSlots whose responses are accepted, or 0.
@@ -551,12 +549,12 @@ type Location struct {
 	Subtasks []job.SubtaskID
 }
 
-// Locations returns the worker of each subtask. The result is sent to the workers with a Deploy. It
-// must also include the subtasks that do not run at present, so it is computed from the slots and
-// not from the current attempts. These subtasks are needed for two reasons. First, a worker divides
-// its memory among all subtasks that it may run. Second, in a region that is stopping, only some
-// subtasks may still run. The workers of earlier releases would refuse a Deploy that gave the
-// locations of only that part of the region.
+// Locations returns the worker of each subtask. The result is sent to the workers with a Deploy.
+//
+// It is computed from the slots and not from the current attempts, so it also includes the subtasks
+// that do not run at present. A worker needs those because it divides its memory among all subtasks
+// that it may run. Also, the workers of earlier releases refuse a Deploy that locates only a part
+// of a region.
 func (g *Graph) Locations() (all []Location) {
 	index := map[string]int{}
 	for _, id := range g.graph.Subtasks() {

@@ -63,10 +63,11 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 	var hit []*region
 	var gone []job.SubtaskID
 	for _, r := range s.regions {
-		// An idle region fails too if it was waiting for this worker. If it did not fail, the restart
-		// strategy would not count the failures of a worker that never starts. There is one exception:
-		// the worker may have been killed because the subtasks of another region ignored their
-		// cancellation. The idle region then does not fail, and just waits for the next worker (I32).
+		// An idle region fails too if it was waiting for this worker. Otherwise the restart strategy
+		// would never count the failures of a worker that can't start.
+		//
+		// The exception is a worker that was killed because subtasks of another region were stuck. The
+		// idle region is not at fault then, and waits for the next worker (I32).
 		touched := r.phase == regionIdle && len(exit.Stuck) == 0 && s.active() && s.hasSlotOn(r, w.TaskManager)
 		// A region without live attempts has no execution to fail. Skipping its scan saves time when
 		// thousands of workers exit one by one.
@@ -96,10 +97,11 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 		f.Subtask = &gone[0]
 	}
 	// Subtasks in other workers often fail with a broken connection before the exit of this worker is
-	// reported. Their region is then already stopping, with the broken connection as its cause.
-	// Replace that cause with the loss of the worker. The exception is a worker that was killed for
-	// ignoring a cancellation: its exit followed the region's failure, and so can't have caused that
-	// failure.
+	// reported. Their region is then already stopping, and names the broken connection as its cause.
+	// The real cause is the loss of the worker, so it replaces that cause.
+	//
+	// That does not hold for a worker that was killed for ignoring a cancellation, because its exit
+	// came after the region's failure.
 	var noticed []*region
 	for _, r := range hit {
 		if r.phase == regionStopping && r.cause.Peer != "" && len(exit.Stuck) == 0 {
@@ -223,11 +225,11 @@ func (s *step) registered(e Registered) {
 const NotNeeded = "the job continues without this worker, or has ended"
 
 // confirmOrStopWorker decides whether the job keeps the worker w after its TaskManager has
-// reconnected. The parameter reported has the executions that the TaskManager has reported. If
-// every live execution that the graph expects in w is RUNNING and was reported, w is asked to
-// confirm these executions. Otherwise a Deploy or a cancellation may have been lost with the
-// connection, and the graph would wait for the result of that command for ever. The graph therefore
-// stops w, and the worker's exit restarts the regions.
+// reconnected. The parameter reported lists the executions that w says it has. If every live
+// execution that the graph expects in w is RUNNING and was reported, w is asked to confirm these
+// executions. Otherwise a Deploy or a cancellation may have been lost with the connection, and the
+// graph would wait for the result of that command for ever. The graph therefore stops w, and the
+// worker's exit restarts the regions.
 func (s *step) confirmOrStopWorker(w *Worker, reported []Status) {
 	var run []Execution
 	for _, r := range s.regions {

@@ -75,11 +75,12 @@ func (s *step) planSlots() {
 }
 
 // preloadDeadline returns the time by which the rescale, move or upgrade in progress must be
-// complete. That operation has its own deadline. In addition, each TaskManager that the job must
-// leave has a deadline (SlotsGranted.LeaveBy). A TaskManager's deadline applies in two cases: the
-// operation releases a slot there, or the job has a slot there while other TaskManagers have room.
-// The result is the earliest deadline that applies. A zero deadline allows no preload, and counts
-// as the earliest.
+// complete. A zero result allows no preload.
+//
+// The result is the operation's own deadline, unless the job must leave a TaskManager earlier
+// (SlotsGranted.LeaveBy). Such a TaskManager counts only if it has to wait for this operation:
+// either the operation frees a slot there, or the job could move away afterwards because other
+// TaskManagers have room.
 func (g *Graph) preloadDeadline() time.Time {
 	deadline := g.change.deadline
 	if len(g.leave) == 0 {

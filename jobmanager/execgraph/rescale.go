@@ -69,9 +69,9 @@ type rescaling struct {
 	deadline    time.Time // when the change should be complete; zero means no preload
 	spareLosses int       // how often a spare slot or its worker was lost during the preload
 	handOver    bool      // the target is for the job's successor, so this job never deploys it
-	// leaving is used in the phase rescaleReserved. It is the number of the job's slots that were on
-	// drained or blocked TaskManagers when that phase began. If more slots are affected later,
-	// superviseHandOver abandons the hand-over.
+	// leaving is the number of the job's slots that were on drained or blocked TaskManagers when the
+	// phase rescaleReserved began. If that number grows, the job needs the reserved slots for its own
+	// move, and superviseHandOver abandons the hand-over.
 	leaving int
 }
 
@@ -259,9 +259,8 @@ func (s *step) stopForRescale() { s.stopPlanned(s.change.reason(s.graph)) }
 func (s *step) stopPlanned(reason string) {
 	if s.round == roundPersisting {
 		for _, r := range s.roundRegions {
-			// The region was about to be deployed, and that deployment is abandoned here. If it was a
-			// restart, snapshotReady has already counted it. Setting the field planned keeps the region's
-			// next deployment from being counted as a second restart.
+			// The deployment of this region is abandoned. If it was a restart, snapshotReady has already
+			// counted it. Marking the region as planned keeps its next deployment from being counted again.
 			r.planned = true
 		}
 	}
@@ -294,10 +293,9 @@ func (s *step) replaceGraph() {
 	if s.slotsMissingSince = (time.Time{}); s.missingSlots() {
 		s.slotsMissingSince = s.now
 	}
-	// The old slots are normally released after the deployment. But slots may be missing, or a new
-	// leader's slot pool may not have confirmed the job's slots yet. In both cases the new job graph
-	// can't be deployed without another request for slots. releaseOldSlots sends that request, so it
-	// must be called before the deployment.
+	// releaseOldSlots normally runs after the deployment. But it also sends the job's next request for
+	// slots, and the deployment needs that request if slots are missing or unconfirmed. So in these
+	// cases it runs now.
 	if s.missingSlots() || s.slotsUnconfirmed {
 		s.releaseOldSlots()
 	}

@@ -293,8 +293,8 @@ func (s *step) advance() {
 }
 
 // hasRun reports whether the job was ever deployed. If it was, its program and parallelism are
-// known to work. Callers then treat missing slots, or a worker that fails to start, as a temporary
-// problem of the hosts.
+// known to work. Missing slots, or a worker that fails to start, are then treated as a temporary
+// problem of the hosts, and do not fail the job.
 func (s *step) hasRun() bool {
 	return s.resumed || slices.ContainsFunc(s.regions, func(r *region) bool { return r.deployed })
 }

@@ -24,8 +24,8 @@ import (
 type takeover struct {
 	deadline time.Time
 	// checkpointsRead is set once the leader has read the job's checkpoints. The takeover can't end
-	// earlier, for two reasons. A restart needs a checkpoint. And FINISHED subtasks are adopted only
-	// if the newest checkpoint is the job's final one (the field terminal).
+	// earlier, because a restart needs a checkpoint, and because FINISHED subtasks are adopted only if
+	// the newest checkpoint is the job's final one.
 	checkpointsRead bool
 	terminal        bool     // the newest checkpoint is the job's final one
 	regions         []Region // the persisted deployment of each region
@@ -273,20 +273,20 @@ func (s *step) evaluateRegion(r Region) (f regionOutcome, open bool) {
 			reported := s.takeover.toExecution(x)
 			f.failure.Others = append(f.failure.Others, s.failureOf(&reported, x, x.Failure))
 		}
-		// A worker may die together with the leader's host. Nobody then reports the worker's subtasks,
-		// and the first report is an error from a subtask that has lost its connection to that worker. So
-		// if some subtasks have not been reported, treat the failure as a lost process, even if another
-		// subtask has reported an error.
+		// The failure counts as a lost process if some subtasks have not been reported, even if another
+		// subtask has reported an error. A worker may have died together with the leader's host, and the
+		// error is then only the broken connection to that worker.
 		f.lost = f.failure.Subtask == nil || len(missing) > 0
 	}
 	return f, open
 }
 
-// lostPeer looks for the cause of a broken data connection. The status x is from the subtask that
-// has lost its connection to another worker, the peer. lostPeer examines the TaskManagers on which
-// the region r was deployed. It returns "" if one of them has reported the peer as its worker, or
-// if all of them have registered. Otherwise it assumes that the peer was lost on a TaskManager that
-// has not registered, and returns a message that names the unregistered TaskManagers.
+// lostPeer finds out whether a broken data connection is explained by a lost worker. The status x
+// is from a subtask of region r that has lost its connection to another worker, the peer.
+//
+// The peer counts as lost if no TaskManager has reported it, and some TaskManager of the region has
+// not registered with the new leader. The result is then a message that names the unregistered
+// TaskManagers. Otherwise the result is "".
 func (t *takeover) lostPeer(r Region, x Status) string {
 	peer, absent := x.Peer, map[string]bool{}
 	for _, id := range r.Subtasks {

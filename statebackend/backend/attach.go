@@ -185,11 +185,9 @@ func (l *List) setCopy(e *entry, r run.Run) {
 	}
 }
 
-// preferLinks makes merges read restored runs from the cold tier's local files. It affects only
-// those of the given runs that come from the snapshot of another job and are not pinned. Merges
-// would otherwise read these runs in the other job's folder, which may have been deleted. With the
-// local files, a snapshot that merges all runs (Snapshot.MakeFull) succeeds even after such a
-// deletion.
+// preferLinks makes merges read runs of another job's snapshot from the cold tier's local files.
+// Merges would otherwise read these runs in the other job's folder, which may have been deleted by
+// now. Pinned runs are left out, because their local files are not complete or not verified yet.
 func (l *List) preferLinks(runs []*entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -200,9 +198,9 @@ func (l *List) preferLinks(runs []*entry) {
 	}
 }
 
-// coldCopy returns an element of type entry that describes the restored run e as it is stored in
-// the cold tier's local files. The result is nil if e is not a restored run, or if the cold tier
-// has no local files for e. The caller holds List.mu.
+// coldCopy returns a version of the restored run e that is read from the cold tier's local files.
+// The result is nil if e is not a restored run, or if it has no such files. The caller holds
+// List.mu.
 func (e *entry) coldCopy() *entry {
 	if e.own || len(e.cold) == 0 || e.run.Inline != nil {
 		return nil

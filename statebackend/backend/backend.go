@@ -37,11 +37,10 @@ type Backend struct {
 
 	// hand is the hand of the clock algorithm: the next bundle to evict.
 	hand int
-	// freedNothing counts how many bundles in a row have been evicted without freeing any memory. The
-	// clock algorithm spares an entry that was used recently, and only clears the entry's mark. So one
-	// round over all bundles may free nothing. If a second round frees nothing either, all entries are
-	// dirty, and none can be evicted until the cut that is being written is durable. After two such
-	// rounds, Advance therefore stops reporting that it is busy with evictions.
+	// freedNothing counts how many bundles in a row have been evicted without freeing any memory.
+	// Advance stops reporting that it is busy after two fruitless rounds over all bundles. One round
+	// proves nothing, because the clock algorithm spares each recently used entry once. After two
+	// rounds all entries must be dirty, and none can be evicted until the current cut is durable.
 	freedNothing int
 	// evictedTo is the table's memory in bytes after the last eviction. While evictedTo is not 0,
 	// Advance does not refill the table from the cold tier, so that evicted bundles are not loaded
@@ -172,11 +171,12 @@ func (b *Backend) Advance(budget int) (busy bool) {
 	if b.Spilled() {
 		err = b.list.Damaged()
 	}
-	// Loading entries and searching for expired entries both scan the cold tier. Advance does neither
-	// while restored files are being downloaded. If it did, the scan would read those files from the
-	// checkpoint storage a second time, and records would wait for each read. LoadTimers is called
-	// even during a download, because it then reads only due timers, and never waits for the
-	// checkpoint storage.
+	// Loading entries and searching for expired entries both scan the cold tier, so both wait until
+	// the restored files have been downloaded. An earlier scan would read those files from the
+	// checkpoint storage a second time, and records would wait for each read.
+	//
+	// Timers are loaded even during a download, because LoadTimers then reads only due timers, and
+	// never waits for the checkpoint storage.
 	loading, scans := false, b.Spilled() && !b.list.downloading.Load()
 	if scans {
 		b.cold.prefetched.clear()

@@ -44,9 +44,8 @@ type Cache struct {
 	// The field newest is the highest checkpoint for which a list has prepared an ack. The field
 	// completed is the highest checkpoint that was passed to Trim as completed.
 	newest, completed stream.CheckpointID
-	// dropped counts the files that Cache.drop has taken out of the cache. That method gives each such
-	// file a temporary name until the file is removed, and puts this number into the name to make it
-	// unique.
+	// dropped counts the calls of Cache.drop, which uses the count to give each dropped file a unique
+	// temporary name.
 	dropped int
 }
 
@@ -64,9 +63,8 @@ type keptCopy struct {
 	digest string
 	refs   int
 	// needed is true while a restore may need the copy. The fields first and last then hold the oldest
-	// and the newest checkpoint whose ack has listed the file. When a restore uses the copy,
-	// Cache.restored sets the field first to 0. Trim then treats the copy as a part of the last
-	// completed checkpoint, and keeps it until a checkpoint newer than the field last completes.
+	// and the newest checkpoint that lists the file, and Trim decides from them how long the copy
+	// stays. For a restored file, first is 0, which counts as older than any checkpoint.
 	needed      bool
 	first, last stream.CheckpointID
 }
@@ -86,9 +84,9 @@ const (
 	// keep all requests in flight. With more, each file would arrive later, and an interrupted preload
 	// would lose more unfinished files.
 	maxPreloads = 4
-	// pendingAcks limits how many pending checkpoints the cache keeps files for. Trim keeps the files
-	// that the newest pendingAcks acks have listed, even if the checkpoints of those acks have not
-	// completed.
+	// pendingAcks is the number of checkpoints in progress whose files the cache keeps. Any of them
+	// may complete and be restored. Without a limit, the cache would grow while checkpoints keep
+	// failing.
 	pendingAcks = 4
 )
 
@@ -279,11 +277,12 @@ func (c *Cache) link(digest []byte, x cachedCopy) *keptCopy {
 	return k
 }
 
-// drop takes k out of the cache, but does not remove its file. Removing a large file takes
-// milliseconds, which is too long to hold mu. So drop returns a path, which the caller passes to
-// removeDropped after it has unlocked mu. Until then, a new copy may be added under the name of k.
-// drop therefore renames the file, so that the removal does not hit the new copy. The caller holds
-// mu.
+// drop takes k out of the cache. The caller holds mu.
+//
+// Removing a large file takes milliseconds, which is too long to hold mu. So drop only renames the
+// file, and returns the new path. The caller passes that path to removeDropped after it has
+// unlocked mu. Without the rename, the removal could hit a new copy that was added under the old
+// name meanwhile.
 func (c *Cache) drop(k *keptCopy) string {
 	i := slices.Index(c.own[k.digest], k)
 	if i < 0 {

@@ -355,9 +355,9 @@ const (
 	// slowCalls is the number of consecutive slow calls after which GetMany reads in parallel. One
 	// slow call is not enough, because that call may have waited for a CPU and not for the disk.
 	//
-	// While GetMany reads in parallel, one in every probeEvery calls still reads sequentially. On a
-	// busy host, parallel calls can look slow only because they wait for a CPU. If all calls were
-	// parallel, GetMany would never return to sequential reads on such a host.
+	// probeEvery lets GetMany find out when to stop reading in parallel: one in so many calls reads
+	// sequentially. Parallel calls can't show that the disk is fast again, because on a busy host they
+	// are always slow.
 	slowCalls  = 3
 	probeEvery = 32
 )

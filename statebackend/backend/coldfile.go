@@ -19,10 +19,8 @@ import (
 //
 // The cold tier usually reads the file in the list's folder. If a restored file has not been copied
 // to that folder yet (copying.go), the cold tier reads the file in the store instead. During that
-// time the file's run must stay in the list (I45). If the run left the list, later checkpoints
-// would not list the file, and the coordinator would delete it. A file in the snapshot of another
-// job could disappear too, because that snapshot may be deleted once no checkpoint lists any of its
-// files.
+// time the file's run must stay in the list (I45). Otherwise later checkpoints would not list the
+// file, and it would be deleted from the store while the cold tier still reads it.
 type coldFile struct {
 	groups   stream.KeyGroupRange // the key groups of the file that belong to this subtask
 	index    atomic.Pointer[run.Index]

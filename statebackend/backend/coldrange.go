@@ -19,10 +19,9 @@ type rangeReader struct {
 
 	from, to []byte // the bounds of the range; the cursors refer to these slices
 	limit    []byte // end of the range in the bucket that is being read
-	// Scan and Walk pass each entry to a callback, and stop when the callback returns false. The
-	// fields next and value then hold the key and the value of that entry, so that a later Walk can
-	// continue there without a seek. The field next is empty if the last read did not stop in this
-	// way.
+	// next and value hold the entry at which the callback of the last read has stopped by returning
+	// false. A later Walk can continue at that entry without a seek. The field next is empty if the
+	// last read was not stopped.
 	next, value []byte
 }
 

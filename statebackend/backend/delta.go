@@ -101,9 +101,9 @@ func deltaAfterAnchor(old, now []*entry) (d delta, ok bool) {
 	return delta{added: now}, len(old) == 0
 }
 
-// errRolledBack means that the new run list lacks a change that the old run list has, and that the
-// preloaded table has already applied. To undo the change, applyDelta would need the key's earlier
-// value. That value is in the older runs that both lists share, which applyDelta does not read.
+// errRolledBack means that the job has gone back to an older checkpoint, so the preloaded table has
+// a change that the new run list lacks. applyDelta can't undo the change, because the key's earlier
+// value is in old runs that it does not read.
 var errRolledBack = errors.New("the old job has gone back to an older checkpoint")
 
 // applyDelta updates a preloaded table, the parameter store, from an old run list to a new one.

@@ -38,10 +38,10 @@ func (b *Backend) overBudget() bool {
 // (I38), so memory would otherwise keep growing. Full is always false without a cold tier, and
 // while frozen entries are still being copied.
 //
-// Records wait once the table and the copies of its frozen entries together exceed a threshold. The
-// threshold is twice the table's limit (table.Store.Limit), plus a quarter of its budget. If a
-// table is at its limit and a cut copies all its entries, the table and the copies already take
-// about twice the limit. With a lower threshold, records would wait during every such cut.
+// The memory that counts is that of the table and of the copies of its frozen entries. A cut that
+// copies all entries of a full table takes twice the table's limit (table.Store.Limit), and must
+// not make records wait by itself. So records wait only above twice the limit plus a quarter of the
+// budget.
 func (b *Backend) Full() bool {
 	budget := b.store.Budget()
 	return b.cold != nil && budget > 0 && b.store.Busy() && !b.store.Copying() && b.store.Memory()+b.store.Copies() > b.store.Limit()*2+budget/4

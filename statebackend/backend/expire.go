@@ -29,9 +29,8 @@ const (
 	expiryPause = 10
 	// expirySlice is the maximum number of entries in a slice, which then takes about 0.5 ms.
 	expirySlice = 2048
-	// expiryRests sets the pause between two rounds of the search in the cold tier. That pause is
-	// expiryRests times table.Store.Rest, which is the pause between two rounds of the table's own
-	// search for expired entries in memory.
+	// expiryRests makes the search in the cold tier pause longer between two rounds than the table's
+	// search in memory does (table.Store.Rest), by this factor.
 	expiryRests = 2
 )
 

@@ -6,16 +6,14 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// expired returns a function that reports whether an entry had expired at the time of the last cut.
-// A merge may drop such an entry. The parameter oldest is true if the merge includes the oldest
-// run. If the parameter is false, the result is nil, because dropping an entry could uncover an
-// older value of its key. The result is also nil if no state has a TTL.
+// expired returns a function that tells a merge which entries it may drop, because they had expired
+// at the time of the last cut. The result is nil if no state has a TTL. It is also nil unless the
+// merge includes the oldest run (the parameter oldest), because dropping an entry could uncover an
+// older value of its key.
 //
-// The returned function never reports an entry of a list state as expired. The job may have run for
-// a while with a program in which that state had no TTL. Such a program writes only the elements
-// that it appends, and those may be in a newer run, which the merge does not see. If the merge
-// dropped the older entry, the value would lose its earlier elements but keep the appended ones.
-// Expired values of list states are removed by tombstones instead.
+// A merge never drops the value of a list state; tombstones remove those instead. Elements may have
+// been appended to the list while the program had no TTL for it. These elements may be in a newer
+// run, and would remain without the beginning of their list.
 func (l *List) expired(oldest bool) func(e run.Entry) bool {
 	if !oldest || l.states == nil {
 		return nil

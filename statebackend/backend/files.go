@@ -38,11 +38,11 @@ func needsRewrite(r run.Run) bool { return r.Plain && !strings.HasSuffix(r.ID, s
 // of at most that size stays in memory as an inline run, and a larger run goes to the local disk.
 //
 // While all entries are in memory, the run is written in the plain format, because writing SSTables
-// takes twice as long and few of these runs are ever read. There is one exception. A job that keeps
-// its checkpoints in the JobManager's memory (ListOptions.MemoryLimit) needs its run to be a single
-// file. With a cold tier, the plain format can't guarantee that, because the writer begins a second
-// file at the first long key or value. So if such a job has a cold tier, it always writes an
-// SSTable.
+// takes twice as long and few of these runs are ever read.
+//
+// The exception is a job that has a cold tier and keeps its checkpoints in the JobManager's memory.
+// Its run must be a single file, but with a cold tier a plain run begins a second file at the first
+// long key or value. Such a job always writes an SSTable.
 func (l *List) nextRun(inline int64) run.Options {
 	o := run.Options{ID: l.name(), Dir: l.o.Dir, FS: l.o.FS, Folder: folder, InlineLimit: int(inline), Attempt: l.o.Attempt, Schemas: l.schemas, Away: objstore.Away(l.o.Store)}
 	o.Plain, o.Timers = true, l.timerStates()

@@ -97,10 +97,9 @@ type List struct {
 	// downloading is true while the cold tier reads files in a remote store.
 	downloading atomic.Bool
 	remaining   atomic.Int64 // bytes of those remote files that are still to be downloaded
-	// unthrottle closes the channel unthrottled. Restored files that come from the Cache are normally
-	// verified slowly, and their runs stay pinned meanwhile. Once the channel is closed, those files
-	// are verified at full speed. unthrottle is called when a checkpoint has to wait until no run is
-	// pinned. It is also called when a full cut can't replace the list because some runs are pinned.
+	// unthrottle closes the channel unthrottled, and thereby lets the verification of cached files run
+	// at full speed. The verification is normally slow, and the files' runs stay pinned until it has
+	// ended. So unthrottle is called when pinned runs hold up a checkpoint or a full cut.
 	unthrottle  func()
 	unthrottled chan struct{}
 
@@ -127,10 +126,9 @@ type List struct {
 		sync.Mutex
 		entries []*entry // oldest first
 		counter int      // number of run names that have been assigned
-		// cut points to the last run of the list that belongs to the newest snapshot. Usually that is the
-		// run with the snapshot's changes, or the result of a later merge of that run. If the snapshot
-		// had no changes, it is the run that was the newest when the snapshot became durable, or nil if
-		// the list was empty.
+		// cut is the last run of the list that belongs to the newest snapshot, or nil if that snapshot
+		// has no runs. The runs after it have changes from after the barrier. If the run is merged, cut
+		// moves to the result of the merge.
 		cut *entry
 		// listing is true while the ack of the newest snapshot is being prepared. The runs that follow
 		// mu.cut in the list are then eviction runs with changes from after the barrier, which must stay
@@ -156,10 +154,9 @@ type entry struct {
 	base  string
 	local bool // the files are in ListOptions.Dir
 	own   bool // this attempt has written the run; false for a restored run
-	// copy is a version of a restored run whose files are in ListOptions.Dir, or nil. If it is set,
-	// merges read it instead of the run in the checkpoint storage. Usually it is the verified copy of
-	// a run whose storage is remote (List.setCopy). For a run of another job, it may also consist of
-	// the cold tier's local files (List.preferLinks).
+	// copy is a local copy of a restored run, or nil. If it is set, merges read the copy instead of
+	// the files in the checkpoint storage. List.setCopy sets it after a download, and List.preferLinks
+	// for a run of another job.
 	copy atomic.Pointer[entry]
 
 	// The following fields are guarded by List.mu.
@@ -325,12 +322,10 @@ func (l *List) append(e *entry) int {
 // is appended if old is empty. For an empty cut, e is nil. place also records in mu.cut the last
 // run that the ack of s may list, and makes s durable.
 //
-// The run list and the phase of s change together, while mu is held. If they changed separately,
-// Cuts.Resolve could see one change without the other. The cold tier could then have the new run
-// while the table still counts the run's entries as unwritten. Or the table could count them as
-// written while the cold tier lacks the run. That matters for a ListState, for which the new run
-// has only the newly appended elements. A read would return those elements twice in the first case,
-// and miss them in the second.
+// The run list and the phase of s change together, while mu is held, so that Cuts.Resolve sees both
+// changes or neither. That matters for a list state, whose appended elements move from the table to
+// the new run. If only the cold tier knew of the move, a read would return these elements twice. If
+// only the table knew, a read would miss them.
 func (l *List) place(old []*entry, e *entry, s *Snapshot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

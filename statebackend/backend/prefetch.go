@@ -31,20 +31,17 @@ const (
 	// maxPrefetchBytes is how much of a key range is prefetched from each file. A request of this size
 	// takes no longer than one for a single block.
 	maxPrefetchBytes = 32 << 10
-	// maxPassed limits the number of files from which one key is prefetched. Prefetch visits the files
-	// from the newest to the oldest, and stops once the key has passed the Bloom filters of this many
-	// files. The first of those files usually has the key and hides the older ones, so a limit of 1
-	// would often be enough. But with eight runs, the first match is a false positive for one key in
-	// fifteen. If the limit were 1, the read of such a key would have to wait for a block that was not
-	// prefetched.
+	// maxPassed limits the number of files from which one key is prefetched. Prefetch goes from the
+	// newest file to the oldest, and stops after this many Bloom filters have matched the key. The
+	// first match usually has the key. But with eight runs, it is a false positive for one key in
+	// fifteen, so the second match is prefetched too.
 	//
-	// Two kinds of files do not count towards the limit: files without a Bloom filter, and files with
-	// entries that add to older values instead of hiding them (run.Index.HasOperands).
+	// A file counts only if a match can end the search. So it does not count if it has no Bloom
+	// filter, or if its entries add to older values (run.Index.HasOperands).
 	maxPassed = 2
-	// maxPrefetched is the upper bound for the prefetched bytes that one cold tier keeps. A cold tier
-	// keeps up to as many prefetched bytes as its block cache may hold, but that limit is at least
-	// minCacheBytes and at most maxPrefetched. At the highest request rate that maxPrefetches allows,
-	// about maxPrefetched bytes arrive in three seconds.
+	// maxPrefetched limits the prefetched bytes that one cold tier keeps, even if its memory budget
+	// would allow more. At the highest request rate that maxPrefetches allows, this many bytes arrive
+	// in about three seconds.
 	maxPrefetched = 32 << 20
 )
 

@@ -46,12 +46,13 @@ type fileCopy struct {
 	remaining remainingBytes
 }
 
-// wants reports whether the preloader keeps a local copy of the run e. Usually the preloader copies
-// each run that has files. The exception is a preloader that loads a table for a job without a cold
-// tier. All its entries are in memory, so the restore needs no files. But to compute the difference
-// to the next checkpoint (delta.go), the preloader may have to read the newest runs again, and the
-// running job may merge and delete those runs at any time. The newest runs are usually small, so
-// this preloader copies only the small runs.
+// wants reports whether the preloader keeps a local copy of the run e. Usually it copies each run
+// that has files.
+//
+// A preloader that loads a table for a job without a cold tier copies only small runs, because the
+// restore needs no files. The small runs are usually the newest ones. The preloader reads those
+// again to compute the next difference (delta.go), and the running job may have deleted them from
+// the store by then.
 func (p *Preloader) wants(e *entry) bool {
 	return e.run.Inline == nil && (p.filesOnly() || p.o.Runs.Cold || e.run.Bytes <= mergeNewestBytes)
 }
@@ -153,10 +154,9 @@ func (p *Preloader) bring(ctx context.Context, f *fileCopy) error {
 	}
 	todo.store, todo.pieces, todo.remaining = p.interruptible(todo.store), pieces, &f.remaining
 	if file := todo.file(); p.o.Background && file.PackSize > 0 {
-		// The file f is inside a pack. When a remote store opens a pack, it downloads the end of the pack
-		// in advance. Those bytes are useful only if f is the pack's last file, and in that case the
-		// advance download is limited to the size of f. Otherwise it is limited to one byte, the lowest
-		// limit that WithTailLimit accepts.
+		// When a remote store opens an object, it downloads the object's end in advance. For a file in a
+		// pack, those bytes are useful only if the file is the last one. Otherwise the advance download
+		// is limited to one byte, the least that WithTailLimit accepts.
 		tail := int64(1)
 		if file.Offset+file.Size == file.PackSize {
 			tail = file.Size
@@ -431,11 +431,9 @@ func (l *List) takeIndexes(e *entry) {
 	}
 }
 
-// takeIndex gives the cold tier's file f the indexes that a preloader has already read. The
-// parameter from is the preloader's file, which loses those indexes. takeIndex does nothing unless
-// both files are hard links to the same file. The reason is that reading the index of a file also
-// verifies the file's tail. If f were a different copy and got its index from the preloader, the
-// tail of f would miss that check.
+// takeIndex moves the indexes that a preloader has read from its file, the parameter from, to the
+// cold tier's file f. It does so only if both are hard links to the same file. Any other copy must
+// read its own index, because that read verifies the tail of the copy.
 func (l *List) takeIndex(f, from *coldFile) {
 	if from.index.Load() == nil || !sameFile(f.path, from.path) {
 		return

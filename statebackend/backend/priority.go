@@ -44,10 +44,10 @@ func (c *Cache) beginUpload() (end func()) {
 
 // preloadLimits returns the two limits on the downloads of a preloader. The result files is a
 // semaphore for large files. The result pieces is a pool with one buffer for each request that may
-// be in flight. A standby copy, for which the parameter background is true, gets the separate
-// limits of standby copies. Other preloaders use the worker's ordinary pool, unless the worker also
-// runs subtasks that take checkpoints. In that case they get a separate pool with half as many
-// buffers, so that they leave bandwidth to those subtasks.
+// be in flight.
+//
+// A standby copy (the parameter background) has limits of its own. Other preloaders get half as
+// many buffers if the worker also runs subtasks, so that they leave bandwidth to those subtasks.
 func (c *Cache) preloadLimits(background bool) (files chan struct{}, pieces chan []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -26,11 +26,10 @@ const (
 	// maxOverlap limits the overlap of the runs in an ack, which is the number of runs that a read of
 	// one key may have to search. If more runs overlap, Finish merges some before the ack.
 	//
-	// rebaseOverlap is smaller than maxOverlap. A rebase starts when the overlap of all runs but the
-	// newest exceeds rebaseOverlap. At that point the list is usually still within maxOverlap, so the
-	// rebase has time until the next cut, and Finish rarely has to merge. Lower limits on the overlap
-	// cause a little more writing: with 4,096 equal cuts, each entry is rewritten 5.7 times at a limit
-	// of 8, 7.5 times at 6, and 10 times at 5.
+	// rebaseOverlap is the overlap above which a rebase starts; the newest run is not counted. It is
+	// below maxOverlap, so the rebase has time until the next cut, and Finish rarely has to merge.
+	// Lower values cause more writing: with 4,096 equal cuts, each entry is rewritten 5.7 times at a
+	// limit of 8, 7.5 times at 6, and 10 times at 5.
 	maxOverlap    = 8
 	rebaseOverlap = 6
 )
@@ -64,9 +63,8 @@ func (l *List) WantsFull(stored int) bool {
 	if len(entries) <= rebaseOverlap || l.Bytes() > fullBytes && !changesDominate(entries, stored) || l.rebasing() {
 		return false
 	}
-	// Suppose that the next cut is not full. The rebase that follows it would leave out the cut's run,
-	// which is the newest, and so would choose among exactly the runs that the list has now. If that
-	// rebase would include the oldest run, a full cut is taken instead.
+	// Take a full cut if the rebase after an incremental cut would include the oldest run. That rebase
+	// would leave out the newest run, so it would choose among exactly the runs that the list has now.
 	from, to := runsOf(entries).PlanRebase(rebaseOverlap)
 	return from == 0 && to > 0
 }
@@ -244,10 +242,8 @@ func (l *List) beginMerging() (m *merging, oldest bool, err error) {
 // too few other runs are left to merge. That is rare: it happens only if the rebase had to wait for
 // the rebases of other lists during several cuts.
 //
-// A pinned or lost run can't be merged, and neither can any run before it in the list. The runs
-// after these unmergeable runs may always have an overlap of minNewRuns among themselves. So the
-// overlap of the ack may reach the overlap of the unmergeable runs plus minNewRuns, even if that
-// sum exceeds maxOverlap.
+// A pinned or lost run can't be merged, and neither can any run before it in the list. While the
+// list has such runs, the overlap of the ack may exceed maxOverlap (see minNewRuns).
 func (l *List) mergeNewest(ctx context.Context) (written int64, err error) {
 	for {
 		entries := l.listed()
@@ -263,10 +259,9 @@ func (l *List) mergeNewest(ctx context.Context) (written int64, err error) {
 		young := list[first:]
 		allowed := max(minRuns, maxOverlap-list[:first].Overlap())
 		from, to := young.PlanSmall(allowed, mergeNewestBytes)
-		// If the planned merge begins with a restored run, the job was restored recently, and no rebase
-		// has had time to merge that run. The job's output has been waiting for this checkpoint since the
-		// restore, so the merge should be short. It is therefore planned again, with only as many runs as
-		// are needed to bring the overlap within its limit.
+		// A restored run in the plan means that the job has restarted recently. Its output is waiting for
+		// this checkpoint, so the merge should be short. It is planned again with as few runs as
+		// possible.
 		if from < to && !entries[first+from].own {
 			from, to = young.PlanSmall(allowed, 0)
 		}
@@ -309,16 +304,15 @@ func (l *List) tooLongToStop() bool {
 	return list.Overlap() > 2*maxOverlap || len(list) > maxAckRuns
 }
 
-// mergeNewestBytes limits the optional work of mergeNewest. mergeNewest always merges enough runs
-// to bring the overlap of the ack within its limit. It adds older runs to the merge only while
-// their total size, including the runs already chosen, is at most mergeNewestBytes. Merging this
-// many bytes takes about 0.2 s, and larger merges are left to the rebase. Without mergeNewestBytes,
-// a restored list with gigabytes in runs of equal size would be merged before an ack.
+// mergeNewestBytes limits how much mergeNewest merges beyond what is necessary. mergeNewest always
+// merges enough runs to bring the overlap within its limit, and adds older runs only up to this
+// total size. That takes about 0.2 s. Larger merges are left to the rebase, because they would
+// delay the ack.
 const mergeNewestBytes = 32 << 20
 
-// minNewRuns is the overlap that an ack always allows among the runs that follow the last pinned or
-// lost run. The runs up to and including that run can't be merged. The newer runs get this
-// allowance even if the unmergeable runs alone have an overlap of maxOverlap.
+// minNewRuns applies while the older runs of the list can't be merged, because some are pinned or
+// lost. Those runs alone may use up maxOverlap. The newer runs may then still have an overlap of
+// minNewRuns, so that they need not all be merged for every ack.
 const minNewRuns = 2
 
 // maxAckRuns limits the number of runs in an ack, whether or not they overlap. An ack may exceed

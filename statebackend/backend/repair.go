@@ -101,9 +101,8 @@ func (l *List) merges(e *entry) chan struct{} {
 // meanwhile.
 func (l *List) rewriteLocal(ctx context.Context, e *entry) (*entry, error) {
 	l.mu.Lock()
-	// If the merge were given e itself and found damage, noteDamage would record that damage, and the
-	// attempt could fail. But noteDamage ignores runs that are not in the list. So the merge is given
-	// the variable from, which describes the same run but is not in the list.
+	// The merge reads a duplicate of e that is not in the list. Damage in a run of the list would fail
+	// the attempt (noteDamage), but a failed repair must leave the attempt running.
 	from := &entry{run: e.run, base: e.base, local: e.local}
 	pinned, acked := e.pinned, e.proto()
 	if c := cmp.Or(e.copy.Load(), e.coldCopy()); c != nil {

@@ -44,11 +44,9 @@ type Snapshot struct {
 	lost    []*entry // the runs to be written again; see Backend.Repair
 	packing *member  // represents the subtask in the Packer for this checkpoint
 
-	// afterFailed is set by Finish if the previous cut has failed. Finish then rejects this cut,
-	// unless it is full. A full cut has all current entries, but no tombstones for the keys whose
-	// deletion was in the failed cut. Those deletions are in no run. So the full cut is valid only if
-	// it replaces all runs. If its run were appended to the older runs, the deleted keys would
-	// reappear.
+	// afterFailed is set by Finish if the previous cut has failed. This cut is then valid only if it
+	// is full and replaces all runs. The deletions of the failed cut are in no run, so the deleted
+	// keys would reappear if the older runs stayed in the list.
 	afterFailed bool
 	// unverified is set by Finish if the list has restored runs that have been neither loaded nor
 	// verified; see statebackend.Result.
@@ -210,10 +208,9 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 	if s.Cut.Len() > 0 {
 		o := l.nextRun(l.o.InlineLimit)
 		o.Early = early
-		// While the cold tier is in use, the run is not synced to the local disk. Its upload to the store
-		// protects it against a crash instead. An fsync would be slow here, because it would also have to
-		// flush the files of the eviction runs, which are not synced. That would delay evictions, which
-		// wait until this run is in the list.
+		// While the cold tier is in use, the run is not synced to the local disk; only its upload makes
+		// it survive a crash. An fsync would be slow, because it would also flush the unsynced eviction
+		// runs. Further evictions wait for this run, so they would be delayed too.
 		o.Unsynced = l.spilled.Load()
 		if e, err = write(ctx, o, func(w *run.Writer) error { return s.Cut.Encode(w) }); err != nil {
 			return 0, err

@@ -94,9 +94,9 @@ func (s *storing) early(sn *Snapshot) func(run.File) {
 	n := len(entries)
 	switch {
 	case !objstore.Away(s.l.o.Store), s.l.o.MemoryLimit > 0, n > 0 && sn.full:
-		// The first condition means that the checkpoint storage is a folder in a file system. The other
-		// two mean that all runs will be merged into one: either the job keeps its checkpoints in the
-		// JobManager's memory, or Snapshot.MakeFull was called and the list has older runs.
+		// An early upload gains nothing if the checkpoint storage is a folder in a file system. It is
+		// wasted if all runs will be merged into one, as for checkpoints in the JobManager's memory and
+		// after Snapshot.MakeFull.
 		return nil
 	case n > 0 && entries[n-1].run.Inline != nil, runsOf(entries).Overlap() >= maxOverlap, n >= maxAckRuns:
 		// If the newest run of the list is inline, addCut merges the new run with it. If the list has

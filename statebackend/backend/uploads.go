@@ -17,10 +17,9 @@ type uploads struct {
 	unlisted map[string]bool // names of the objects that no ack has listed
 	merged   *entry          // the uploaded result of a rebase that has not entered the list yet, or nil
 
-	// ack is the id of the checkpoint for which the last ack was prepared. The field first has the
-	// names of the objects that this ack lists and that no earlier ack has listed. The subtask may
-	// still decide not to send the ack. retractAck then uses both fields to mark those objects as
-	// unlisted again.
+	// ack is the checkpoint of the last prepared ack. The field first has the objects that this ack is
+	// the first to list. If the ack is not sent after all, retractAck marks those objects as unlisted
+	// again.
 	ack   stream.CheckpointID
 	first []string
 }

@@ -15,9 +15,8 @@ const (
 	// hardly delayed.
 	verifyPause = 2500 * time.Microsecond
 	verifyPiece = 256 << 10
-	// maxPauses limits the number of pauses that a pacedReader skips. On a busy host, a pause may last
-	// n times as long as verifyPause. The reader then counts it as n pauses, and skips the next n-1.
-	// The number n is at most maxPauses, which amounts to 100 ms.
+	// maxPauses limits how many pauses a pacedReader skips to make up for one pause that has lasted
+	// too long, as happens on a busy host. The value amounts to 100 ms.
 	maxPauses = 40
 )
 

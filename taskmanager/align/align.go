@@ -81,10 +81,10 @@ type Aligner struct {
 	current    stream.Barrier
 	first      time.Duration // when the first barrier of the current checkpoint arrived
 	startDelay time.Duration // age of the first barrier of the current checkpoint on its arrival
-	// injected is the time at which the current checkpoint was triggered, on this subtask's clock. The
-	// barrier on each channel gives an estimate: the time of its arrival minus its Age. Age omits the
-	// time that the barrier has spent in queues, so an estimate can only be too late, and the earliest
-	// one is kept.
+	// injected estimates when the current checkpoint was triggered, on this subtask's clock. Each
+	// arriving barrier gives one estimate: the time of its arrival minus its Age. Age does not include
+	// the time that the barrier has spent in queues, so every estimate is somewhat too late. The
+	// aligner therefore keeps the earliest one.
 	injected time.Duration
 
 	last    stream.CheckpointID // highest id started or aborted here
@@ -233,8 +233,8 @@ func (a *Aligner) meet(now time.Duration, ch int, b stream.Barrier, effects []Ef
 	}
 	// Merge the flags of b into the current barrier. If the barrier has overtaken records on one path
 	// from the sources, it overtakes here too. The flag AtCommit says that the barrier lies between
-	// two transactions of a database that the job reads. The subtask keeps that flag only if the
-	// barriers on all its channels have it.
+	// two transactions of a database that the job reads, which is true here only if it is true on
+	// every channel.
 	a.current.Unaligned = a.current.Unaligned || b.Unaligned
 	a.current.AtCommit = a.current.AtCommit && b.AtCommit
 	a.injected = min(a.injected, now-b.Age)

@@ -58,9 +58,9 @@ type snapshot struct {
 	failed    bool // it was aborted or declined, so it will not be acked
 }
 
-// New returns the core of a subtask. The parameter stopped is true if the job was being stopped
-// with a savepoint and has been restored from the checkpoint of that stop, which is then
-// o.Restored. Such a subtask runs only to commit that checkpoint, and must emit nothing.
+// New returns the core of a subtask. The parameter stopped is true if the subtask restarts from the
+// checkpoint of a stop, because the job has failed before that stop was finished. Such a subtask
+// runs only to commit that checkpoint, and must emit nothing.
 func New(o align.Options, stopped bool) Core {
 	c := Core{aligner: align.New(o)}
 	if stopped {
@@ -175,10 +175,9 @@ func (c *Core) receive(e Event) {
 
 // resume passes the delayed barriers to the aligner once the end-of-input hooks have run.
 //
-// One of these barriers may have to wait for timers or asynchronous calls. The core then asks the
-// shell whether those have finished (AskReady). The remaining barriers stay delayed until the shell
-// has responded (ReadyKnown). Otherwise the next delayed barrier would replace the waiting one,
-// whose checkpoint would never start.
+// The core can hold only one waiting barrier, and the next barrier would replace it. So if a
+// barrier makes the core ask the shell about pending timers and calls (AskReady), the remaining
+// barriers stay delayed until the shell has responded.
 func (c *Core) resume(phase Phase) {
 	for phase != Ending && len(c.delayed) > 0 && !c.asks() {
 		d := c.delayed[0]
@@ -229,8 +228,8 @@ func (c *Core) pass(e Event) {
 	}
 }
 
-// completeBarrier handles the end of an alignment. It starts the checkpoint, unless the barrier is
-// of a kind that must wait for pending results (see tryStart).
+// completeBarrier handles the end of an alignment. Most checkpoints start immediately. A few kinds
+// of barriers must first wait for the results of timers and asynchronous calls; see tryStart.
 func (c *Core) completeBarrier(f align.Effect) {
 	b := f.Barrier
 	// The coordinator triggers no checkpoint while a stop is in progress. If the subtask is stopped,
@@ -239,10 +238,9 @@ func (c *Core) completeBarrier(f align.Effect) {
 	c.complete, c.stop, c.waiting = b.ID, 0, nil
 	start := Effect{Kind: Start, Barrier: b, StartDelay: f.StartDelay, Alignment: f.Alignment}
 	waits := b.Kind == stream.TerminalBarrier || b.Kind == stream.StopBarrier || b.ClosesPhase
-	// The coordinator never lets a terminal barrier, a stop barrier or a barrier that closes a
-	// source's phase overtake records. The test for a capture is therefore only defensive. A
-	// checkpoint with a capture could not wait, because the aligner's Capture effects follow in this
-	// same step, and the shell must get the Start before them.
+	// A checkpoint that has overtaken records can't wait, because the aligner's Capture effects follow
+	// in this same step, and the shell must get the Start before them. The test is only defensive: the
+	// coordinator never lets the barriers that wait overtake records.
 	if !waits || c.aligner.Capturing() == b.ID {
 		c.start(start)
 		return
@@ -254,13 +252,15 @@ func (c *Core) completeBarrier(f align.Effect) {
 // tryStart starts the checkpoint of the waiting barrier, unless timers or asynchronous calls may
 // still emit results that belong before the barrier.
 //
-// Most barriers need not wait for timers and calls. Their snapshots store the pending timers and
-// calls, and the next checkpoint commits the results. No checkpoint follows a stop barrier or a
-// terminal barrier. If such a barrier did not wait, the results would never be published (I27,
-// I28). The exception is a stop for which the coordinator has sent DeferTimers, because the
-// restored job fires the remaining timers. A barrier that closes a phase of a source must wait too.
-// If it did not, the source would begin its next phase while records of the closed phase were still
-// in flight (I58).
+// Most barriers need not wait. Their snapshots store the pending timers and calls, and the next
+// checkpoint commits the results.
+//
+// No checkpoint follows a stop barrier or a terminal barrier, so the results would never be
+// published if such a barrier did not wait (I27, I28). The exception is a stop for which the
+// coordinator has sent DeferTimers, because the restored job fires the remaining timers.
+//
+// A barrier that closes a phase of a source must wait too. Otherwise the source would begin its
+// next phase while records of the closed phase were still in flight (I58).
 func (c *Core) tryStart(phase Phase) {
 	if c.waiting == nil {
 		return
@@ -379,9 +379,9 @@ func (c *Core) abort(first, last stream.CheckpointID) {
 	if first <= c.deferredFor && c.deferredFor <= last {
 		c.deferredFor = 0
 	}
-	// The call of pass below makes the aligner emit AbortStarted for at most one checkpoint, the one
-	// that the aligner has started most recently. Older checkpoints of the range may still be in the
-	// state writing, so the core marks the whole range as failed itself.
+	// The aligner reports only the checkpoint that it has started last as aborted. Older checkpoints
+	// of the range may still be in the state writing, so the core marks the whole range as failed
+	// itself.
 	c.fail(first, last)
 	c.pass(Event{Kind: BarrierCancelled, Channel: align.Local, Barrier: stream.Barrier{ID: last}})
 }
