@@ -108,21 +108,22 @@ func (c *Core) endsAt() time.Time {
 
 func (c *Core) checkpointCompleted(e CheckpointCompleted) {
 	c.checkpointed, c.expired, c.stalled = e.TriggeredAt, 0, false
-	// A checkpoint whose acknowledgements are all in can complete after a failure, and even after the
-	// next deployment. Its barriers were ahead of the failure, so it does not show that the job has
-	// passed that place.
-	if e.TriggeredAt.Before(c.deployedAt) || !e.TriggeredAt.After(c.failedAt) {
-		return
+	if e.TriggeredAt.Before(c.deployedAt) {
+		return // it is of the attempt that has failed
 	}
 	switch s := c.state; {
+	case s.Careful && e.Passed != "" && e.Passed == poison.ID(s.Named.GetRecord().GetSource()):
+		c.passed() // even after a failure, because no source will read the record again
+	case !e.TriggeredAt.After(c.failedAt):
+		// A checkpoint whose pointer is being committed can still complete after a failure. Its barriers
+		// were ahead of the failure, so it does not show that the job has passed that place.
 	case !s.Careful:
 		// A checkpoint before the place of an operator's failure does not show that it is mended.
 		if e.TriggeredAt.Sub(c.deployedAt) >= 2*time.Duration(s.SpanMs)*time.Millisecond {
 			s.Places, s.Doubt = nil, false
 		}
 		s.Places = slices.DeleteFunc(s.Places, func(place string) bool { return place == "" })
-	case e.Passed != "" && e.Passed == poison.ID(s.Named.GetRecord().GetSource()),
-		!c.endsAt().IsZero() && !e.TriggeredAt.Before(c.endsAt()):
+	case !c.endsAt().IsZero() && !e.TriggeredAt.Before(c.endsAt()):
 		c.passed()
 	}
 }
