@@ -25,9 +25,9 @@ type Core struct {
 	waiting *Effect     // the Start effect that is postponed, or nil
 	writing []*snapshot // in the order of their ids
 
-	complete  stream.CheckpointID // the last checkpoint whose alignment has succeeded
-	forwarded stream.CheckpointID // the checkpoint of the last Start; 0 after its Abandon
-	stop      stream.CheckpointID // the checkpoint at whose stop barrier the subtask has stopped, or 0
+	lastAligned stream.CheckpointID // the last checkpoint whose alignment has succeeded
+	forwarded   stream.CheckpointID // the checkpoint of the last Start; 0 after its Abandon
+	stop        stream.CheckpointID // the checkpoint at whose stop barrier the subtask has stopped, or 0
 
 	leaderless bool // the leader was lost, and no leader has sent a command since
 
@@ -100,12 +100,12 @@ func (c *Core) Draining(phase Phase) bool {
 // result becomes true when MaxTimerWait has passed since that event. It becomes false again when
 // the alignment of the checkpoint has ended.
 func (c *Core) DefersTimers(now time.Duration) bool {
-	return c.deferredFor > c.complete && now >= c.deferredFrom && c.waiting == nil && c.stop == 0
+	return c.deferredFor > c.lastAligned && now >= c.deferredFrom && c.waiting == nil && c.stop == 0
 }
 
-// LastComplete returns the last checkpoint whose alignment has succeeded in this attempt, or 0. The
+// LastAligned returns the last checkpoint whose alignment has succeeded in this attempt, or 0. The
 // checkpoint as a whole need not have completed.
-func (c *Core) LastComplete() stream.CheckpointID { return c.complete }
+func (c *Core) LastAligned() stream.CheckpointID { return c.lastAligned }
 
 // Failed reports whether checkpoint id, which is being written, was aborted or declined.
 func (c *Core) Failed(id stream.CheckpointID) bool { return c.snapshot(id).failed }
@@ -212,7 +212,7 @@ func (c *Core) pass(e Event) {
 		case align.InputEnded:
 			c.effects = append(c.effects, Effect{Kind: InputEnded})
 		case align.Start:
-			c.completeBarrier(f)
+			c.endAlignment(f)
 		case align.Capture:
 			c.effects = append(c.effects, Effect{Kind: Capture, Channel: f.Channel, Barrier: f.Barrier})
 		case align.CaptureComplete:
@@ -228,14 +228,14 @@ func (c *Core) pass(e Event) {
 	}
 }
 
-// completeBarrier handles the end of an alignment. Most checkpoints start immediately. A few kinds
+// endAlignment handles the end of an alignment. Most checkpoints start immediately. A few kinds
 // of barriers must first wait for the results of timers and asynchronous calls; see tryStart.
-func (c *Core) completeBarrier(f align.Effect) {
+func (c *Core) endAlignment(f align.Effect) {
 	b := f.Barrier
 	// The coordinator triggers no checkpoint while a stop is in progress. If the subtask is stopped,
 	// the arrival of b therefore shows that the stop has failed, even if the message that aborted the
 	// stop was lost. Clearing c.stop lets the subtask resume.
-	c.complete, c.stop, c.waiting = b.ID, 0, nil
+	c.lastAligned, c.stop, c.waiting = b.ID, 0, nil
 	start := Effect{Kind: Start, Barrier: b, StartDelay: f.StartDelay, Alignment: f.Alignment}
 	waits := b.Kind == stream.TerminalBarrier || b.Kind == stream.StopBarrier || b.ClosesPhase
 	// A checkpoint that has overtaken records can't wait, because the aligner's Capture effects follow

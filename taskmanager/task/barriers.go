@@ -152,6 +152,3 @@ func (t *Task) draining() bool { return t.barriers.Draining(t.barrierPhase()) }
 
 // overdue reports whether a barrier would overtake, but is still missing on strict channels.
 func (t *Task) overdue() bool { return t.barriers.Aligner().Overdue() }
-
-// lastStarted returns the last checkpoint whose alignment has ended.
-func (t *Task) lastStarted() stream.CheckpointID { return t.barriers.LastComplete() }

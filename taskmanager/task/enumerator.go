@@ -141,7 +141,7 @@ func (h *enumeratorHead) step() (bool, time.Duration, error) {
 		if err != nil {
 			return false, 0, err
 		}
-		events = append(events, sourcecore.Event{Kind: sourcecore.Reported, Reader: hint.Subtask, Report: report, Checkpoint: t.lastStarted()})
+		events = append(events, sourcecore.Event{Kind: sourcecore.Reported, Reader: hint.Subtask, Report: report, Checkpoint: t.barriers.LastAligned()})
 	}
 	for _, e := range append(events, sourcecore.Event{Kind: sourcecore.Turn}) {
 		if err := t.stepCore(e); err != nil {

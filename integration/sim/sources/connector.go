@@ -40,7 +40,7 @@ func (e *enumerator) step() {
 	}
 	for reader, c := range e.outputs {
 		if c.report != nil && e.w.rng.IntN(2) == 0 {
-			e.handle(sourcecore.Event{Kind: sourcecore.Reported, Reader: reader, Report: c.report, Checkpoint: e.barriers.LastComplete()})
+			e.handle(sourcecore.Event{Kind: sourcecore.Reported, Reader: reader, Report: c.report, Checkpoint: e.barriers.LastAligned()})
 			c.report = nil
 		}
 	}
