@@ -15,15 +15,15 @@ import (
 // The barrier of a savepoint is always aligned, so under back pressure a savepoint can take much
 // longer than a periodic checkpoint. Sinks commit nothing while the savepoint is in progress. A
 // savepoint therefore has two time limits. Its time slice is how long it may delay a periodic
-// checkpoint. Its grace period, which is shorter, is how long it may delay another request. When
-// either limit is exceeded, the savepoint is aborted: it gives way. Its request then pauses (see
-// pauseFactor), and is tried again with the exceeded limit doubled. If the job's periodic
-// checkpoints are aligned too, they are no faster than the savepoint, so the savepoint does not
-// give way to them.
+// checkpoint. The time slice applies only if periodic checkpoints can be unaligned, because aligned
+// ones are no faster than the savepoint. The savepoint's grace period, which is shorter, is how
+// long it may delay another request.
 //
-// So periodic checkpoints get most of the time, and a slow savepoint eventually gets the whole
-// checkpoint timeout. A savepoint never gets more, because sinks derive the timeouts of their
-// transactions from the checkpoint timeout.
+// A savepoint that exceeds either limit is aborted, and is said to give way. Its request then
+// pauses (see pauseFactor), and is tried again with the exceeded limit doubled. The pauses leave
+// most of the time to periodic checkpoints. The doubling lets a slow savepoint eventually run for
+// the whole checkpoint timeout. No try runs longer than that, because sinks derive the timeouts of
+// their transactions from the checkpoint timeout.
 //
 // A stop goes before all other requests, and never gives way. The sources pause for a stop, so the
 // back pressure eases while the stop is in progress. If the stop were aborted, the sources would
@@ -35,16 +35,21 @@ const (
 	// Coordinator.timeSlice adds to this value the time that the savepoint needs to write state. For
 	// comparison, an aligned barrier normally needs about a second to cross one edge of the job graph.
 	firstTimeSlice = 10 * time.Second
-	// firstGrace is how long the first try of a savepoint may delay a request of another kind. The
-	// value is less than firstTimeSlice, because a client is waiting for that request.
+	// firstGrace is how long the first try of a savepoint may delay a request that is not for a
+	// savepoint. The value is less than firstTimeSlice, because a client is waiting for the delayed
+	// request. Unless that request is a stop, beginAttempt adds the usual duration of a checkpoint to
+	// this value.
 	firstGrace = 3 * time.Second
 	// pauseFactor determines the pause of a savepoint that has given way. Before its next try, the
-	// savepoint waits pauseFactor times as long as it has delayed other checkpoints. With the value 3,
-	// periodic checkpoints get three quarters of the time.
+	// savepoint waits pauseFactor times its time slice. If another request has ended the try sooner,
+	// the duration of that try counts instead. With the value 3, periodic checkpoints get three
+	// quarters of the time.
 	pauseFactor = 3
-	// maxTimeouts limits a savepoint's time slice to this many checkpoint timeouts. A try never lasts
-	// longer than one timeout, but the pause after the try is proportional to the time slice
-	// (pauseFactor). Without the limit, that pause would keep doubling.
+	// maxTimeouts keeps the pause between two tries of a savepoint from doubling without end. That
+	// pause is proportional to the savepoint's time slice (see pauseFactor), which is how long the
+	// savepoint may delay a periodic checkpoint. The time slice doubles whenever a try runs out of
+	// time, and is limited to maxTimeouts times the checkpoint timeout. The try itself never lasts
+	// longer than one checkpoint timeout.
 	maxTimeouts = 4
 	// maxDoublings limits how often a time slice is doubled, so that the duration can't overflow.
 	maxDoublings = 16
@@ -54,18 +59,19 @@ const (
 // persisted, so it covers only the tries under this leader.
 type retryState struct {
 	attempts  int       // number of checkpoints that were triggered for the request
-	overruns  int       // how many of them have expired, or given way to a periodic checkpoint
-	displaced int       // how many of them have given way to another request
+	overruns  int       // tries that expired or gave way to a periodic checkpoint
+	displaced int       // number of tries that have given way to another request
 	retryAt   time.Time // when the request may be tried again; zero if it is not paused
 }
 
 func (t retryState) pauses() bool { return !t.retryAt.IsZero() }
 
-// isTimeSliced reports whether checkpoints of this kind may take much longer than periodic ones.
-// That is true of savepoints and full checkpoints. A request for such a checkpoint pauses between
-// two tries, so that other checkpoints get their turn. Only a savepoint is also aborted early in
-// favour of other checkpoints. A full checkpoint may run until it expires, because an abort would
-// not end the uploads that it has started.
+// isTimeSliced reports whether a request for this kind of checkpoint must pause between two tries,
+// so that other checkpoints get their turn. That is true of savepoints and full checkpoints,
+// because they may take much longer than periodic checkpoints.
+//
+// A savepoint may also be aborted early in favour of other checkpoints. A full checkpoint may run
+// until it expires, because an abort would not end the uploads that it has started.
 func isTimeSliced(kind stream.BarrierKind) bool {
 	return kind == stream.SavepointBarrier || kind == stream.FullBarrier
 }
@@ -84,18 +90,19 @@ func (c *Coordinator) Attempts(trigger string) (n int, next time.Time) {
 // ready reports whether a checkpoint may be triggered for r.
 func (c *Coordinator) ready(r request) bool { return !c.waits(r) && !r.pauses() }
 
-// stopIsNext reports whether a stop is queued and goes before all other requests. A stop with drain
-// always goes first. A stop without drain goes first only if it is ready, that is, if nothing makes
-// it wait.
+// stopIsNext reports whether a queued stop goes before all other requests. That is true of every
+// stop with drain. It is true of a stop without drain only if a checkpoint may be triggered for
+// that stop (see Coordinator.ready).
 func (c *Coordinator) stopIsNext() bool {
 	return slices.ContainsFunc(c.requests, func(r request) bool { return r.drain || r.stops() && c.ready(r) })
 }
 
-// nextKind returns the kind of the next requested checkpoint, or 0 if no request should be served
-// now. A stop goes first. Savepoints and full checkpoints follow, in the order in which they were
-// requested. A request for an ordinary checkpoint (stream.CheckpointBarrier) is satisfied by a
-// checkpoint of any kind. Such a request therefore determines the result only if no request of
-// another kind is ready.
+// nextKind returns the kind of the next requested checkpoint. It returns 0 if no request is ready,
+// or if a periodic checkpoint must go before the requests (c.yield).
+//
+// Among the requests, a stop goes first. Savepoints and full checkpoints follow, in the order in
+// which they were requested. A request for an ordinary checkpoint (stream.CheckpointBarrier) comes
+// last, because a checkpoint of any kind satisfies it.
 func (c *Coordinator) nextKind() (kind stream.BarrierKind) {
 	switch {
 	case c.yield && c.periodicScheduled():
@@ -115,18 +122,19 @@ func (c *Coordinator) nextKind() (kind stream.BarrierKind) {
 	return kind
 }
 
-// timeSlice returns how long a savepoint may delay a periodic checkpoint. The parameter overruns is
-// the number of earlier tries that ran out of time, and each of them doubles the result. The first
-// time slice includes twice the usual duration of a checkpoint, because even a savepoint with a
-// fast barrier must write its state.
+// timeSlice returns how long a savepoint may delay a periodic checkpoint. The first try gets
+// firstTimeSlice for its barrier to pass through the job, plus twice the usual duration of a
+// checkpoint for writing the state. The parameter overruns is the number of earlier tries that ran
+// out of time. Each of those tries doubles the result, up to a limit.
 func (c *Coordinator) timeSlice(overruns int) time.Duration {
 	first := min(firstTimeSlice+2*c.usual, c.config.Timeout)
 	return min(first<<min(overruns, maxDoublings), maxTimeouts*c.config.Timeout)
 }
 
-// ownedBy reports whether p is a savepoint or a full checkpoint that was triggered for r. The
-// result is false if r only shares p, as a request for an ordinary checkpoint can share a
-// savepoint. It is also false if r is pausing between two tries.
+// ownedBy reports whether p is a savepoint or a full checkpoint that was triggered for the request
+// r. A checkpoint can also satisfy requests for which it was not triggered, and those requests do
+// not own it. For example, a savepoint can satisfy a request for an ordinary checkpoint, or a
+// request that is still waiting for the time of its next try.
 func (p *checkpoint) ownedBy(r request) bool {
 	return isTimeSliced(p.kind) && r.kind == p.kind && !r.pauses()
 }
@@ -151,8 +159,9 @@ func (c *Coordinator) beginAttempt(p *checkpoint) {
 // progress, the older one would hang until its timeout.
 func (c *Coordinator) abortsAlone(p *checkpoint) bool { return len(c.open) > 0 && p == c.open[0] }
 
-// attemptEnd returns when p will be aborted, and with which cause. That is its deadline, unless p
-// is a savepoint that must give way to a request or a periodic checkpoint.
+// attemptEnd returns the time at which checkpoint p must be aborted if it is still in progress, and
+// the cause of that abort. The time is normally p.deadline. It may be earlier if p is a savepoint
+// that must give way to another request or to a periodic checkpoint.
 func (c *Coordinator) attemptEnd(p *checkpoint) (at time.Time, cause Cause) {
 	at, cause = p.deadline, Expired
 	if p.kind != stream.SavepointBarrier || p.missing == 0 || !c.abortsAlone(p) || c.allSuspended {
@@ -165,7 +174,9 @@ func (c *Coordinator) attemptEnd(p *checkpoint) (at time.Time, cause Cause) {
 	}
 	other := func(r request) bool { return r.kind != p.kind && c.ready(r) }
 	switch {
-	case c.stopIsNext(): // the stop's checkpoint will satisfy the savepoint's request too
+	case c.stopIsNext():
+		// The savepoint gives way to a stop after firstGrace, however often it has been tried before. The
+		// savepoint's request loses nothing, because the stop's checkpoint satisfies that request too.
 		limit(firstGrace, Displaced)
 	case !c.canTrigger() && slices.ContainsFunc(c.requests, other), c.overtakes() && slices.ContainsFunc(p.requests, other):
 		limit(p.grace, Displaced)
@@ -202,19 +213,18 @@ func (c *Coordinator) advanceAttempts(now time.Time, effects []Effect) []Effect 
 	return effects
 }
 
-// endAttempt is called when checkpoint p has failed. It decides whether a periodic checkpoint goes
-// before the next request.
+// endAttempt gives other checkpoints their turn after checkpoint p has failed. It decides whether a
+// periodic checkpoint goes before the next request, and it may pause requests.
 //
-// If p is a savepoint or a full checkpoint that has expired or given way, endAttempt also makes p's
-// requests pause before their next try, so that other checkpoints get their turn. All other
-// requests of p's kind pause too, both the queued ones and those that arrive during the pause. If
-// these requests did not pause, a client that keeps asking for savepoints would starve the periodic
-// checkpoints (I48).
+// Requests are paused if p is a savepoint or a full checkpoint, and has expired or given way. The
+// pause applies to p's own requests and to all other requests of p's kind, including those that
+// arrive during the pause. If the other requests were not paused, a client that keeps asking for
+// savepoints would starve the periodic checkpoints (I48).
 func (c *Coordinator) endAttempt(now time.Time, p *checkpoint, cause Cause) {
 	if len(p.requests) > 0 || cause == GivenUp {
-		// Sinks have committed nothing while p was in progress, so a periodic checkpoint may be overdue.
-		// It goes before the next request if p has expired, or if p was withdrawn after more than one
-		// interval.
+		// Let a periodic checkpoint go before the next request if p has expired, or if p's request was
+		// withdrawn (GivenUp) after p had run for at least one checkpoint interval. Sinks have committed
+		// nothing while p was in progress, so the periodic checkpoint may be overdue.
 		c.yield = cause == Expired || cause == GivenUp && !now.Before(p.triggeredAt.Add(c.config.Interval))
 	}
 	if p.timeSlice == 0 || cause != Expired && cause != GaveWay && cause != Displaced {

@@ -56,7 +56,8 @@ func (c Cause) counts() bool {
 	return false
 }
 
-// retries reports whether the requests of a checkpoint that has failed with this cause are always
-// tried again. They are if the checkpoint itself was not at fault, as after the loss of a subtask.
-// For the other causes, retryOrReject decides for each request.
+// retries reports whether a checkpoint's requests are always tried again after the checkpoint has
+// failed with this cause. The result is true if the job continues and the checkpoint itself was not
+// at fault, for example if a subtask was lost. For the other causes, retryOrReject decides
+// separately for each request.
 func (c Cause) retries() bool { return !c.counts() && c != JobOver }

@@ -112,9 +112,10 @@ type checkpoint struct {
 	triggeredAt time.Time
 	ackedAt     time.Time
 	deadline    time.Time // when the checkpoint expires, if it is still pending or storing
-	// timeSlice is how long the checkpoint may delay a periodic checkpoint, and grace is how long it
-	// may delay another request. Both are zero unless the checkpoint is a savepoint or a full
-	// checkpoint, and only a savepoint is aborted for exceeding them; see attempts.go.
+	// timeSlice is how long this checkpoint may delay a periodic checkpoint. The field grace is how
+	// long this checkpoint may delay another request. A savepoint that exceeds either limit may be
+	// aborted (see attempts.go). A full checkpoint has both fields set too, but is not aborted for
+	// exceeding them. For all other checkpoints both fields are zero.
 	timeSlice time.Duration
 	grace     time.Duration
 	parts     []part // sorted by subtask
@@ -124,14 +125,16 @@ type checkpoint struct {
 	// restored. Such files may be damaged.
 	unverified bool
 	unrepaired string // why a subtask could not repair a damaged sorted run, or ""
-	// passed identifies a record that is suspected of making the job fail, if a source has read that
-	// record before the barrier (Acked.Passed). Otherwise the field is "".
+	// The field passed is the id of a record that is suspected of making the job fail. It is "" unless
+	// a source has read that record before this checkpoint's barrier (Acked.Passed). If the checkpoint
+	// completes, the job has processed the record without failing.
 	passed       string
 	closes       bool // its barrier closes a phase of a source; see closing.go
 	defersTimers bool // DeferTimers has been sent
-	// released lists the operators that subtasks need no longer wait for once this checkpoint has
-	// closed a source's phase. An example is a join that has received all rows of its table. The
-	// entries are plan indexes, and are sent in NotifyCompleted.Released.
+	// The field released has the plan indexes of the operators that subtasks may stop waiting for
+	// (PhaseReported.HeldFor). For example, a source may wait for a join until the join has all rows
+	// of its table. The wait ends when this checkpoint has closed the source's phase. The coordinator
+	// then sends the indexes in NotifyCompleted.Released.
 	released []int
 	// backlogs has the plan indexes of the joins that still had results to emit when the barrier
 	// passed them (Acked.Backlog).
@@ -141,7 +144,7 @@ type checkpoint struct {
 	// writes the pointer of this checkpoint.
 	deletes  []stream.CheckpointID
 	requests []request                  // the requests that this checkpoint satisfies
-	metadata *metapb.CheckpointMetadata // set when it enters Storing
+	metadata *metapb.CheckpointMetadata // set when the checkpoint enters the state Storing
 	pointer  *metapb.CheckpointPointer  // set when it enters Committing
 }
 
@@ -152,7 +155,7 @@ func (p *checkpoint) enter(to State) {
 	p.state = to
 }
 
-// part returns the contribution of s, or nil.
+// part returns the contribution of subtask s to checkpoint p, or nil if s does not take part in p.
 func (p *checkpoint) part(s job.SubtaskID) *part {
 	i, ok := slices.BinarySearchFunc(p.parts, s, func(a part, b job.SubtaskID) int {
 		return a.execution.Subtask.Compare(b)

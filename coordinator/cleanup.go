@@ -10,15 +10,16 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// subsume deletes the oldest completed checkpoints, so that Config.Retained checkpoints remain. It
-// deletes their pointers from the HA store, and pointersDeleted later deletes their files. Pinned
-// checkpoints, which a savepoint or another job needs, are kept and are not counted.
+// subsume deletes the completed checkpoints that are no longer needed. It normally keeps the newest
+// Config.Retained checkpoints. It also keeps pinned checkpoints, which a savepoint or another job
+// needs, and does not count them toward that number. subsume deletes only the pointers in the HA
+// store, and pointersDeleted later deletes the files.
 //
-// After a restore, new checkpoints list the restored state files, although the subtasks may not
-// have read those files yet. If one of the files were damaged, every checkpoint since the restore
-// would be damaged too, and the job would need an older one. So while the newest checkpoint lists
-// such unread files (c.unverified), subsume also keeps the oldest checkpoints, which normally
-// precede the restored one. It keeps at most Config.Retained-1 of them.
+// After a restore, subsume keeps additional checkpoints as a fallback. New checkpoints list the
+// restored state files, although the subtasks may not have read those files yet. If such a file
+// were damaged, every checkpoint since the restore would be damaged too. So while the newest
+// checkpoint lists unread files (c.unverified), subsume also keeps up to Config.Retained-1 of the
+// oldest checkpoints. Those checkpoints are normally older than the restored one.
 func (c *Coordinator) subsume(effects []Effect) []Effect {
 	oldest := 0
 	for spared := 0; c.unverified && spared < c.config.Retained-1 && oldest < len(c.completed); oldest++ {
@@ -36,14 +37,14 @@ func (c *Coordinator) needed(p *metapb.CheckpointPointer) bool {
 }
 
 // deletePointers removes old checkpoints from the HA store. Their files are deleted later, by
-// pointersDeleted. It considers only c.completed[from:], and it never removes a checkpoint that is
-// pinned or being preloaded. The parameter keep says how many of the others remain; the newest ones
-// do.
+// pointersDeleted. deletePointers considers only c.completed[from:], and spares the checkpoints
+// that are still needed, such as pinned ones (Coordinator.needed). The parameter keep is the number
+// of further checkpoints to retain, counted from the newest.
 //
-// If the newest checkpoint is damaged or suspect, older checkpoints that may be intact remain too.
-// Otherwise a series of damaged checkpoints would subsume the last one that can be restored (I52).
-// This protection is off if keep is 0, which the clean-up of an ended job uses to delete
-// everything.
+// If the newest checkpoint is damaged or suspect, deletePointers also retains the older checkpoints
+// that may be intact. Otherwise a series of damaged checkpoints would subsume the last one that can
+// be restored (I52). This protection is off if keep is 0. The clean-up of an ended job passes 0 in
+// order to delete all checkpoints.
 func (c *Coordinator) deletePointers(from, keep int, effects []Effect) []Effect {
 	var ids []stream.CheckpointID
 	var last Completed
@@ -78,13 +79,12 @@ func (c *Coordinator) deletePointers(from, keep int, effects []Effect) []Effect 
 	return append(effects, DeletePointers{IDs: ids})
 }
 
-// maxDeferInterval limits an optimization for HA stores whose transactions are costly
-// (Config.CostlyWrites). With such a store, the coordinator defers deleting the pointer of a
-// subsumed checkpoint. The deletion becomes a part of the transaction that completes the next
-// checkpoint. A small checkpoint then needs only two writes, for its _metadata and its pointer, and
-// no third one for the deletion.
+// maxDeferInterval is the longest checkpoint interval at which the coordinator defers deleting the
+// pointer of a subsumed checkpoint.
 //
-// The deletion is deferred only if the checkpoint interval is at most maxDeferInterval. With a
+// Deferring saves a write in HA stores whose transactions are costly (Config.CostlyWrites), because
+// the deletion becomes a part of the transaction that completes the next checkpoint. A small
+// checkpoint then needs only two writes, one for its _metadata and one for its pointer. With a
 // longer interval, storing the subsumed checkpoint until the next one completes would cost more
 // than the saved write.
 const maxDeferInterval = time.Minute
@@ -253,9 +253,9 @@ func (c *Coordinator) jobEnded(now time.Time, e JobEnded, effects []Effect) []Ef
 		c.members[i].status = lost
 	}
 	clear(c.attempts)
-	// The job has ended, so all its attempts are dead, even those that this leader has never seen.
-	// Coordinator.dead reports no attempt as dead until c.assigned is set, so their files could not be
-	// deleted without this line.
+	// Allow the files of all attempts to be deleted. The job has ended, so all its attempts are dead,
+	// even those that this leader has never seen. But Coordinator.dead returns true only if c.assigned
+	// is set.
 	c.assigned = true
 	c.notifyAt = time.Time{}
 	// A search for orphaned files normally waits until replaced attempts have stopped writing. No
@@ -283,12 +283,12 @@ func (c *Coordinator) finishCleaning(effects []Effect) []Effect {
 	case c.cleanup == deleteAll:
 		effects = c.deletePointers(0, 0, effects)
 	case slices.ContainsFunc(c.completed, func(d Completed) bool { return d.Metadata == nil }):
-		// The coordinator does not have the _metadata of a damaged checkpoint, so it does not know which
-		// objects that checkpoint lists. Deleting any other checkpoint could delete one of those objects.
-		// So no checkpoint is deleted.
+		// Delete no checkpoint, because one of them is damaged. The coordinator lacks the _metadata of
+		// the damaged checkpoint, and so does not know which objects it lists. Those objects may be
+		// shared with an intact checkpoint, and could be deleted together with that checkpoint.
 	case c.keep: // keep only the newest checkpoint, for a later job to start from
 		effects = c.deletePointers(0, 1, effects)
-	default: // drop checkpoints that were kept only because they were pinned
+	default: // apply Config.Retained to checkpoints that are no longer pinned
 		effects = c.subsume(effects)
 	}
 	effects = c.collect(effects)

@@ -7,34 +7,36 @@ import (
 	"github.com/weirstream/weir/internal/cluster/job"
 )
 
-// This file tells a waiting source when all earlier records have been processed, which is called
-// closing a phase. A source waits between two of its own phases, for example after it has read the
-// rows of a table and before it reads the database's log. A source also waits while an operator
-// downstream needs other input first (job.SourceDependency). In both cases the source's subtasks
-// report that they wait (PhaseReported).
+// This file tells a waiting source that the job has processed all records that the source has
+// emitted so far. That is called closing a phase. A source waits between two of its own phases, for
+// example after it has read the rows of a table and before it reads the database's log. A source
+// also waits while an operator downstream needs other input first (job.SourceDependency). In both
+// cases the source's subtasks report that they are waiting (PhaseReported).
 //
 // An ordinary checkpoint does not prove that the records were processed, because its barriers may
-// overtake them. So when a subtask reports that it waits, the next barrier has the flag
-// stream.Barrier.ClosesPhase, and overtakes no records.
+// overtake the records. So a phase is closed by a checkpoint whose barriers have the flag
+// stream.Barrier.ClosesPhase and overtake no records. Coordinator.closing decides when such a
+// checkpoint is needed.
 //
-// The source continues only when all subtasks have also committed that checkpoint (I58). The reason
-// is that the records of a key may reach one subtask of a sink in the old phase, and another
-// subtask in the next phase. If the second subtask committed before the first, the older value
-// would overwrite the newer one in the sink's target.
+// The completion of that checkpoint is not enough. The source continues only when all subtasks have
+// committed the checkpoint (I58). The reason is that the records of a key may reach one subtask of
+// a sink in the old phase, and another subtask in the next phase. If the second subtask committed
+// before the first, the older value would overwrite the newer one in the sink's target.
 //
-// A join may still have results to emit when the barrier passes it. These results are called its
-// backlog (Acked.Backlog). A backlog has two consequences. First, the checkpoint closes no phase.
-// Second, the join's output before the barrier may reflect only a part of a transaction in the
-// source's database. A sink that publishes only whole transactions therefore can't publish that
-// output yet.
+// A join can keep a checkpoint from closing a phase. That happens if the join still has results to
+// emit when the barrier passes it. These results are called the join's backlog (Acked.Backlog). A
+// backlog also means that the join's output before the barrier may reflect only a part of a
+// transaction in the source's database. A sink that publishes only whole transactions therefore
+// can't publish that output yet.
 //
 // If the join's sources kept emitting changes, the join might never empty its backlog. The
 // coordinator therefore pauses those sources if the checkpoint was meant to close a phase, or if
 // the sources feed a sink that publishes only whole transactions. The paused sources then report
-// that they wait, like a source between two phases.
+// that they are waiting, like a source between two phases.
 //
-// The coordinator persists neither the reports nor which phases it has closed. Subtasks repeat
-// their reports, so after a lost message or a change of leader another checkpoint closes the phase.
+// The coordinator does not persist the reports, or which phases it has closed. Instead, waiting
+// subtasks repeat their reports. After a lost message or a change of leader, a repeated report
+// causes another checkpoint, which closes the phase.
 
 // PhaseReported says what a subtask is waiting for. The subtask runs either a source, or an
 // operator that keeps the rows of a table in its state, such as a join. Each report replaces the
@@ -55,9 +57,12 @@ type PhaseReported struct {
 	// before the reload.
 	Loaded bool
 	// Finished says that the subtask is waiting for a checkpoint that closes a phase. A source's split
-	// enumerator sets Finished when all its readers have finished the current phase. A reader sets
-	// Finished in two cases: while it waits for a barrier at the end of a transaction in its input,
-	// and while it pauses so that a join downstream can emit its remaining results.
+	// enumerator sets Finished when all its readers have finished the current phase.
+	//
+	// A reader sets Finished while it pauses for one of two reasons. The first is that the last
+	// barrier fell inside a transaction of the source's database. The reader then pauses at the end of
+	// a transaction, so that the next barrier falls between two transactions. The second reason is
+	// that a join downstream must emit its remaining results.
 	Finished bool
 }
 
@@ -66,9 +71,10 @@ func (PhaseReported) coordinatorEvent() {}
 // waits reports whether the subtask needs a checkpoint that closes a phase.
 func (e PhaseReported) waits() bool { return e.Finished || len(e.HeldFor) > 0 }
 
-// closingPause is the minimum time between two checkpoints that are taken only to close a phase. It
-// gives the subtasks time to replace their reports, so that an outdated report does not cause a
-// second checkpoint.
+// closingPause is the minimum time between two checkpoints that are taken only to close a phase.
+// After the first checkpoint, the subtasks need time to report that they no longer wait
+// (PhaseReported). Without the pause, their outdated reports would cause an unnecessary second
+// checkpoint.
 const closingPause = time.Second
 
 func (c *Coordinator) phaseReported(e PhaseReported) {
@@ -77,20 +83,21 @@ func (c *Coordinator) phaseReported(e PhaseReported) {
 		if m.phase = e; waited != e.waits() {
 			c.phased = e.waits() || slices.ContainsFunc(c.members, func(m member) bool { return m.phase.waits() })
 		}
-		// During a stop with drain no phase is closed, so a waiting source ends only when it gets
-		// DrainSources. If a source still reports that it waits, DrainSources may have been lost, and is
-		// sent again.
+		// If the source still waits, have DrainSources sent again, because the message may have been
+		// lost. During a stop with drain no checkpoint closes a phase, so only DrainSources can end a
+		// waiting source.
 		c.drainSent = c.drainSent && !e.waits()
 	}
 }
 
-// closing reports whether the next checkpoint must close a source's phase. That checkpoint may also
-// end the wait of subtasks for certain operators (PhaseReported.HeldFor). The second result lists
-// those operators by their plan indexes.
+// closing reports whether the next checkpoint must close a source's phase. Some subtasks may be
+// waiting for an operator (PhaseReported.HeldFor), and such a checkpoint can also let them
+// continue. The second result lists the plan indexes of the operators for which the subtasks need
+// no longer wait.
 //
-// No phase is closed during a stop with drain, because the drain ends sources before the end of
-// their input. If a phase were closed then, a table would count as loaded although rows are
-// missing.
+// No phase is closed during a stop with drain. The drain ends a source before the end of its input,
+// so the source may have read only a part of a table. If the phase were closed, that table would
+// count as loaded although rows are missing.
 func (c *Coordinator) closing() (closes bool, released []int) {
 	if !c.phased || c.phase != PhaseRunning || c.drains() {
 		return false, nil
@@ -131,10 +138,11 @@ func (c *Coordinator) satisfied(operator int) bool {
 	})
 }
 
-// sourcesToPause returns the plan indexes of the sources that must pause so that joins can catch
-// up. A join must catch up if it still had results to emit when p's barrier passed it
-// (Acked.Backlog). A source of such a join pauses if p was meant to close a phase, or if the source
-// feeds a sink that publishes only whole transactions. The list is sent in NotifyCompleted.Paused.
+// sourcesToPause returns the plan indexes of the sources that must pause after checkpoint p, so
+// that the joins downstream can emit their backlog. A join has a backlog if it still had results to
+// emit when p's barrier passed it (Acked.Backlog). A source upstream of such a join pauses in two
+// cases: if p was meant to close a source's phase, or if the source feeds a sink that publishes
+// only whole transactions. The list is sent in NotifyCompleted.Paused.
 func (c *Coordinator) sourcesToPause(p *checkpoint) (sources []int) {
 	plan := c.graph.Plan
 	for _, join := range p.backlogs {
@@ -148,8 +156,9 @@ func (c *Coordinator) sourcesToPause(p *checkpoint) (sources []int) {
 	return slices.Compact(sources)
 }
 
-// openPhase lets the sources continue if all subtasks have committed the checkpoint that has closed
-// their phase.
+// openPhase tells the waiting sources to continue with their next phase. It does nothing until a
+// checkpoint has closed their current phase (c.closed) and all subtasks have committed that
+// checkpoint.
 func (c *Coordinator) openPhase(effects []Effect) []Effect {
 	p := c.closed
 	if p == nil || slices.ContainsFunc(c.members, func(m member) bool { return m.committed < p.id }) {

@@ -82,9 +82,9 @@ func (c *Coordinator) pendingPart(id stream.CheckpointID, e job.Execution) *part
 	return t
 }
 
-// ImplausibleAck checks whether a correct subtask with execution e can have sent an ack of
-// checkpoint id. It returns "" if so, and otherwise the reason why not. A late ack is plausible,
-// although it has no effect.
+// ImplausibleAck checks an ack of checkpoint id from execution e. If no correct subtask could have
+// sent that ack, ImplausibleAck returns the reason. Otherwise it returns "". A late ack is
+// plausible, although it has no effect.
 func (c *Coordinator) ImplausibleAck(id stream.CheckpointID, e job.Execution) string {
 	switch p := c.find(id); {
 	case c.phase == PhaseNew: // before TookOver, the coordinator knows no checkpoints
@@ -129,7 +129,8 @@ func (c *Coordinator) acked(now time.Time, e Acked, effects []Effect) []Effect {
 	if problem := c.checkAck(e); problem != "" {
 		return c.abort(now, p, SubtaskRefused, problem, effects)
 	}
-	// If the ack lists a file that is being deleted, the checkpoint could not be restored (I12).
+	// Abort the checkpoint if the ack lists a file that is being deleted. The job would be unable to
+	// restore such a checkpoint (I12).
 	if gone := c.registry.addReferences(e.ID, e.Operators, e.StillReads, attempt); gone != "" {
 		return c.abort(now, p, SubtaskRefused,
 			fmt.Sprintf("%s lists %s, which it had dropped", c.name(e.Execution), gone), effects)
@@ -152,14 +153,13 @@ func (c *Coordinator) acked(now time.Time, e Acked, effects []Effect) []Effect {
 	return effects
 }
 
-// store starts writing the _metadata of the oldest checkpoint that has all its acks. Older
-// checkpoints that still lack acks are aborted, because the checkpoint that is being stored makes
-// them unnecessary.
+// store starts writing the _metadata of the oldest fully acked checkpoint. That checkpoint makes
+// all checkpoints in progress with lower ids unnecessary, so store aborts them.
 //
 // Checkpoints are stored one at a time, so that they complete in the order of their ids. The order
-// matters because a restart restores the checkpoint that completed last (the last one in
-// c.completed). If checkpoint 7 completed after checkpoint 8, a restart would restore 7, although
-// sinks had committed up to 8.
+// matters because a restart restores the most recently completed checkpoint, which is the last
+// element of c.completed. If checkpoint 7 completed after checkpoint 8, a restart would restore 7,
+// although sinks had committed up to 8.
 func (c *Coordinator) store(now time.Time, effects []Effect) []Effect {
 	if len(c.open) > 0 && c.open[0].state != Pending {
 		return effects
@@ -419,9 +419,10 @@ func (c *Coordinator) abort(now time.Time, p *checkpoint, cause Cause, reason st
 		c.triggerAt = now.Add(pause)
 	}
 	effects = c.verification.repairFailed(p, cause, reason, effects)
-	// A failover restores the newest checkpoint, or the source snapshot if the job has no checkpoint.
-	// If the snapshot to be restored is possibly damaged or missing, the running subtasks may have the
-	// only intact state. The job then keeps running, no matter how many checkpoints fail (I53).
+	// Too many failed checkpoints cause a failover, unless the job's state is at risk (I53). A
+	// failover restores the newest checkpoint, or the source snapshot if the job has no checkpoint. If
+	// the snapshot to be restored may be damaged or missing, the running subtasks may have the only
+	// intact state. In that case the job keeps running, no matter how many checkpoints fail.
 	if cause.counts() && c.failures > c.config.TolerableFailures && !c.StateAtRisk() {
 		c.failures = 0
 		return c.checkFolder(now, CheckFolder{Fail: fmt.Sprintf("%d checkpoints failed one after the other, %d are tolerated; the last: %v: %s",
@@ -459,7 +460,8 @@ func (c *Coordinator) notify(executions []job.Execution, effects []Effect) []Eff
 	return c.notifyOf(n, executions, effects)
 }
 
-// notifyOf sends n to those of the executions that are still current.
+// notifyOf sends the notification n to the given executions. It skips executions that have been
+// replaced or lost.
 func (c *Coordinator) notifyOf(n NotifyCompleted, executions []job.Execution, effects []Effect) []Effect {
 	for _, e := range executions {
 		if m := c.member(e); m != nil && m.status != lost {

@@ -20,7 +20,8 @@ const (
 	DeleteOnCancellation
 )
 
-// String returns the value of execution.checkpointing.externalized-checkpoint-retention.
+// String returns r as it is written in the setting
+// execution.checkpointing.externalized-checkpoint-retention.
 func (r Retention) String() string {
 	switch r {
 	case RetainOnCancellation:
@@ -58,9 +59,11 @@ type Config struct {
 	// a barrier starts to do so; 0 means immediately.
 	Alignment        Alignment
 	AlignmentTimeout time.Duration
-	// Fallback decides whether recovery may skip damaged checkpoints. TwoPhase lists the uids of the
-	// operators that commit their results when a checkpoint completes. That list is used only to name
-	// these operators in the error message when FallbackAsk fails the job.
+	// Fallback decides whether recovery may skip damaged checkpoints and restore an older one. If
+	// recovery may not (FallbackAsk), the job fails, and the error message names the operators that
+	// would publish their results again. TwoPhase lists the uids of those operators, which are the
+	// ones that commit their results when a checkpoint completes. TwoPhase is used only for that
+	// message.
 	Fallback Fallback
 	TwoPhase []string
 	// IDBatch is the number of checkpoint ids that one transaction reserves. 0 means 64, which
@@ -69,11 +72,14 @@ type Config struct {
 	// OrphansAfter is the delay between a deployment and the search for orphaned objects. It gives
 	// disconnected attempts time to stop writing. 0 means 1 minute.
 	OrphansAfter time.Duration
-	// VerifyInterval is the time between two periodic verifications of the newest checkpoint. 0
-	// disables those, but files are still verified on request or when they are suspect.
+	// VerifyInterval is the time between two periodic verifications of the newest checkpoint. The
+	// value 0 disables periodic verification. Suspect files are verified regardless of this setting,
+	// and a client can always request a verification.
 	VerifyInterval time.Duration
 	// CostlyWrites means that each transaction of the HA store may be a paid request to an object
-	// store. The coordinator then combines transactions; see maxDeferInterval.
+	// store. To save a transaction, the coordinator then deletes the pointer of a subsumed checkpoint
+	// in the transaction that completes the next checkpoint. It does so only if the checkpoint
+	// interval is at most maxDeferInterval.
 	CostlyWrites bool
 	// LocalFolder means that the checkpoint folder is on a file system, and not in an object store.
 	// Such a folder can go missing, so the coordinator checks that it exists before failed checkpoints
@@ -87,8 +93,8 @@ type Fallback uint8
 const (
 	// FallbackAlways restores the newest checkpoint that is readable.
 	FallbackAlways Fallback = iota
-	// FallbackAsk fails the job. Restoring an older checkpoint would make sinks publish some
-	// results a second time, which needs the user's consent.
+	// FallbackAsk fails the job instead of restoring an older checkpoint. Such a restore would make
+	// sinks publish some results a second time, so it needs the user's consent.
 	FallbackAsk
 )
 
@@ -148,9 +154,9 @@ const (
 )
 
 // InlineLimit returns the size in bytes of the largest sorted run of keyed state that a subtask may
-// put into its ack instead of a file. The result is threshold, or less if the job has so many
-// subtasks that _metadata would get too large. The parameter all is true if the job stores all its
-// state inline.
+// put into its ack instead of a file. The limit is normally the value of the parameter threshold.
+// It is lower if the job has so many subtasks that _metadata would get too large. The parameter all
+// is true if the job stores all its state inline.
 func InlineLimit(threshold int64, all bool, subtasks int) uint32 {
 	total := maxInlineTotal
 	if all {

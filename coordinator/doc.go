@@ -44,10 +44,10 @@
 //
 // # Terms
 //
-// An attempt is one deployment of a subtask, and an execution names a subtask together with its
-// attempt. An attempt is dead if it has been replaced or its job has ended, so that no leader will
-// adopt it. A member is a subtask with its current execution. A plan index is the index of an
-// operator in the job's plan.
+// An attempt is one deployment of a subtask. An attempt is dead if it has been replaced or its job
+// has ended, so that no leader will adopt it. An execution (job.Execution) identifies one attempt
+// of one subtask. A member is the coordinator's record of a subtask, and holds the subtask's
+// current execution. A plan index is the index of an operator in the job's plan.
 //
 // An object is a file in the checkpoint storage. A run, or sorted run, is an immutable, sorted set
 // of files with keyed state. A full checkpoint lists only runs that the current attempts have
@@ -62,9 +62,9 @@
 // ends the sources, as if their input had ended. If a savepoint has delayed other checkpoints for
 // too long, it is aborted and tried again later. The savepoint is then said to give way.
 //
-// The verification reads the files of the newest checkpoint to find damage, and a pass is one such
-// reading of all the files. A file is suspect if it may be damaged and must be verified before the
-// job may restart.
+// The verification reads the files of the newest checkpoint to find damage. A pass is one reading
+// of all those files. A file is suspect if it may be damaged, for example because a subtask has
+// failed to read it. A suspect file must be verified before the job may restart.
 //
 // A source may read its input in phases. For example, it may first read the rows of a database
 // table, and then the database's log of changes. A source's phases have nothing to do with the type

@@ -13,7 +13,8 @@ import (
 // and the result is passed to Step as an event.
 type Effect interface{ coordinatorEffect() }
 
-// ReserveIDs persists that checkpoint ids up to UpTo may be used (I7). The result is IDsReserved.
+// ReserveIDs reserves a range of checkpoint ids by persisting its upper limit, the field UpTo, in
+// the HA store (I7). The result is IDsReserved.
 type ReserveIDs struct {
 	UpTo  stream.CheckpointID
 	After time.Duration // delay before the transaction; 0 unless this is a retry
@@ -26,8 +27,8 @@ type Trigger struct {
 	Roots   []job.Execution
 }
 
-// DeferTimers asks the subtasks to let the barrier of checkpoint ID go before timers that are due.
-// A subtask postpones such timers only if firing them would delay the barrier for long.
+// DeferTimers asks the subtasks to postpone due timers if firing them would delay the barrier of
+// checkpoint ID for a long time.
 //
 // The barrier itself can't carry this instruction. A subtask that fires timers causes back
 // pressure, and the back pressure may keep the barrier from reaching that subtask. If the
@@ -87,13 +88,15 @@ type NotifyCompleted struct {
 	// (closing.go). It is set only in a second notification for the same checkpoint, which is sent
 	// when all subtasks have committed that checkpoint.
 	//
-	// Released accompanies ClosesPhase. It lists the operators that subtasks have been waiting for
-	// (PhaseReported.HeldFor) and that are now ready, by their plan indexes.
+	// The field Released has the plan indexes of the operators for which subtasks may now stop
+	// waiting. The subtasks have named these operators in PhaseReported.HeldFor. Released is set only
+	// if ClosesPhase is set.
 	ClosesPhase bool
 	Released    []int
-	// Paused has the plan indexes of the sources that must pause, because a join downstream still had
-	// results to emit when the barrier passed it. The pause lets the join catch up. The sources
-	// continue when a later checkpoint has closed a phase; see closing.go.
+	// Paused lists the sources that must pause so that a join downstream can catch up, by their plan
+	// indexes. Such a join still had results to emit when the checkpoint's barrier passed it. The
+	// paused sources wait like a source between two phases, and continue when a later checkpoint has
+	// closed a phase; see closing.go.
 	Paused []int
 }
 
@@ -136,14 +139,15 @@ type FailJob struct{ Reason string }
 type CheckFolder struct {
 	Newest      stream.CheckpointID // the checkpoint that a restart would restore, or 0
 	Incarnation job.Incarnation
-	// Fail is set if so many checkpoints have failed that the job should fail over. It holds the
-	// reason for that failover. The job fails over only if the check finds the folder, because the job
-	// can't be restored without it.
+	// Fail is the reason for a failover that waits for this check, or "" if none waits. Such a
+	// failover is due when too many checkpoints have failed. The job fails over only if the check
+	// finds the folder, because a restore needs that folder.
 	Fail string
-	// Restart is set if a rescale has asked for a checkpoint and could not get one
-	// (CheckpointRequested.Restart). It holds the refusal, which has not been sent yet. The rescale
-	// restarts the job as soon as it gets the refusal, so the coordinator sends the refusal only if
-	// the check shows that the job can be restored. Otherwise the request is queued again.
+	// Restart holds a Refused response that the coordinator has not sent yet. The field is set if a
+	// rescale has requested a checkpoint (CheckpointRequested.Restart) and could not get one. The
+	// rescale restarts the job as soon as it gets the response. The coordinator therefore sends the
+	// response only if the check shows that the job can be restored. Otherwise the coordinator queues
+	// the request again.
 	Restart Refused
 }
 
@@ -216,9 +220,9 @@ type VerifyFile struct {
 // A Repair without Runs asks each subtask that has all its state in memory to write all of it. The
 // coordinator sends such a Repair in two cases.
 //
-// The first case is a stop with a savepoint. The stop's checkpoint is copied to the savepoint after
-// the subtasks have ended. If that checkpoint listed an older file that is damaged, the copy would
-// fail, and no subtask would be left to repair the file.
+// The first case is a stop with a savepoint and without drain. The stop's checkpoint is copied to
+// the savepoint after the subtasks have ended. If that checkpoint listed an older file that is
+// damaged, the copy would fail, and no subtask would be left to repair the file.
 //
 // The second case is a job that a new leader has adopted before the job's first checkpoint. The
 // job's source snapshot may be gone, so the checkpoint must not depend on it (source.go).

@@ -22,7 +22,8 @@ const (
 	Failed
 	// Unknown means that the request may have taken effect, or may still do so.
 	Unknown
-	// Fenced means that another process leads. The coordinator stops.
+	// Fenced means that the request was rejected because another process is now the leader. The
+	// coordinator then stops.
 	Fenced
 )
 
@@ -44,9 +45,11 @@ type TookOver struct {
 	// (CheckpointRequested.Last), or "" if there is none. No checkpoint is triggered while that
 	// savepoint is being taken or copied.
 	Last string
-	// SubmittedAt is when the job was submitted. The time of the job's first verification pass is
-	// computed from it. Integrity is the persisted state of the verification, or nil if there is none.
-	// An earlier leader has obtained that state from Coordinator.Integrity.
+	// SubmittedAt is when the job was submitted. It determines when the job's first verification pass
+	// is due.
+	//
+	// Integrity is the state of the verification that an earlier leader has persisted (see
+	// Coordinator.Integrity), or nil if there is none.
 	SubmittedAt time.Time
 	Integrity   *metapb.Integrity
 	// Ended is set if the job ended under an earlier leader; a JobEnded event then follows. That
@@ -59,7 +62,7 @@ type TookOver struct {
 type Completed struct {
 	Pointer *metapb.CheckpointPointer
 	// Metadata is the content of the checkpoint's _metadata, or nil if the checkpoint is damaged. A
-	// damaged checkpoint is reported and never restored.
+	// damaged checkpoint is never restored. A restore that skips it reports it in RestoreFrom.Skipped.
 	Metadata *metapb.CheckpointMetadata
 	Problem  string // why Metadata is nil
 }
@@ -76,17 +79,17 @@ type Deployed struct {
 	NextStateID uint32
 	// Restored is the checkpoint that the executions start from, or 0 if there is none.
 	Restored stream.CheckpointID
-	// Diagnosing is set while the JobMaster looks for the cause of repeated failures, such as a record
-	// that makes the job fail. Normally the first checkpoint after a restart is triggered early. If
-	// Diagnosing is set, that checkpoint waits for a whole interval instead. An early checkpoint could
-	// complete before the job reaches the harmful record, and would then be mistaken for progress.
+	// Diagnosing makes the first checkpoint after this restart wait for a whole interval. Normally
+	// that checkpoint is triggered early. The field is set while the JobMaster looks for the cause of
+	// repeated failures, such as a record that makes the job fail. An early checkpoint could complete
+	// before the job reaches that record, and the job would then seem to have got past the failure.
 	Diagnosing bool
 }
 
-// Kept protects a completed checkpoint from being subsumed, because workers are downloading its
-// files ahead of a restore. The field ID names the checkpoint. Each Kept replaces the previous one,
-// and a Kept with ID 0 protects no checkpoint. Unlike a pin, this protection is not persisted, and
-// it ends when the terminal checkpoint completes.
+// Kept is the event that protects the completed checkpoint ID from being subsumed while workers
+// download its files ahead of a restore. Each Kept event replaces the previous one, and an event
+// with ID 0 protects no checkpoint. The protection also ends when the terminal checkpoint
+// completes. Unlike a pin, the protection is not persisted.
 type Kept struct{ ID stream.CheckpointID }
 
 // Adopted reports that attempts continue to run after they had lost contact with the leader. Either
@@ -122,14 +125,15 @@ type RestoreRequested struct {
 // Damage describes corruption that a subtask found in the checkpoint that it restored.
 type Damage struct {
 	ID     stream.CheckpointID // the checkpoint, or 0 for the snapshot that the job was started from
-	Reason string              // describes the damage, with the name of the file
+	Reason string              // a description of the damage that includes the file's name
 	// Run and File identify the damaged file of keyed state. Run is the id of the sorted run that the
 	// file belongs to, and File is the file's name. Both are "" if the file is unknown. Every
 	// checkpoint that lists the file is damaged, including those completed since the restore.
 	Run, File string
 }
 
-// Tick is sent when the time of SetTimer is reached. An early or late Tick does no harm.
+// Tick reports that the time requested by the last SetTimer effect has come. An early or late Tick
+// does no harm.
 type Tick struct{}
 
 // CheckpointRequested requests a checkpoint outside of the periodic schedule. Kind is
@@ -140,57 +144,62 @@ type Tick struct{}
 type CheckpointRequested struct {
 	TriggerID string
 	Kind      stream.BarrierKind
-	// Drain makes a stop first end the sources, as if their input had ended. The response then names
-	// the terminal checkpoint that follows.
+	// Drain applies to a stop. If it is set, the sources are first told to end, as if their input had
+	// ended. The job then takes its terminal checkpoint, and the response names that checkpoint.
 	Drain bool
 	// Last says that this savepoint is to be the job's last snapshot, as when the job is cancelled
 	// with a savepoint. Once the savepoint has been triggered, no further checkpoint is triggered.
 	// Checkpoints resume if the savepoint fails, or when Unpinned reports that its copying has ended;
 	// see Coordinator.paused.
 	Last bool
-	// Restart says that the job restarts from its newest checkpoint after the response, as for a
-	// rescale. The job restarts even if the response is Refused. The coordinator therefore holds the
-	// response back as long as the newest checkpoint is known or suspected to be damaged or missing
-	// (I53).
+	// Restart says that the caller will restart the job from its newest checkpoint as soon as any
+	// response arrives, even Refused. A rescale sets this field. While the newest checkpoint is known
+	// or suspected to be damaged or missing, such a restart could lose state. The coordinator
+	// therefore withholds the response during that time (I53).
 	Restart bool
-	// Once makes the coordinator refuse the request if its checkpoint expires, instead of trying
-	// again. It is meant for requests that have no client who could withdraw them. Without Once, such
-	// a request could be retried for ever.
+	// Once, if true, tells the coordinator to refuse the request when its checkpoint expires, instead
+	// of trying again. The flag is meant for requests that no client can withdraw, which could
+	// otherwise be retried for ever.
 	Once bool
-	// Verify asks the coordinator to read and check all files of the newest checkpoint. A new
-	// checkpoint is taken only if the job has none. The response names the newest checkpoint once the
-	// check has passed.
+	// Verify asks the coordinator to read and check all files of the newest checkpoint. If the job
+	// has no checkpoint yet, the coordinator takes one first. The response CheckpointTaken is sent
+	// only when the check has passed, and names the newest checkpoint.
 	Verify bool
-	// Copied says that the checkpoint of this stop will be copied to a savepoint. Subtasks then write
-	// their whole state if it is in memory, so that a damaged older file can't fail the copy.
+	// Copied is set for a stop whose checkpoint will be copied to a savepoint. Unless the stop drains
+	// the sources, each subtask that has all its state in memory then writes that state in full. Its
+	// snapshot thus lists no older file of keyed state, which might be damaged and make the copy
+	// fail.
 	Copied bool
 	// LeaveTimers says that the barrier of this stop need not wait for due timers to fire. The job
 	// that is started from the stop's snapshot fires those timers instead; see DeferTimers.
 	LeaveTimers bool
 }
 
-// Withdrawn cancels the request with this TriggerID. The response is Refused, and the job
-// continues.
+// Withdrawn reports that the request with this TriggerID has been withdrawn. The coordinator
+// cancels the request and responds with the effect Refused. The job keeps running.
 //
-// The event is ignored if it comes too late, because the request's checkpoint can no longer be
-// aborted. It is also ignored for a stop that can't be undone: a stop with drain, or a stop that
-// has coincided with the end of the job's input.
+// The event is ignored if the request's checkpoint can no longer be aborted. It is also ignored for
+// a stop that can't be undone: a stop with drain, or a stop that has coincided with the end of the
+// job's input.
 type Withdrawn struct{ TriggerID, Reason string }
 
-// Unpinned removes a pin, which has kept a checkpoint from being deleted. A savepoint's pin is
-// removed when the copy has ended and its result has been persisted. Another job's pin is removed
-// when that job no longer needs the checkpoint that it was started from.
+// Unpinned removes a pin, which has kept a checkpoint from being deleted. If the checkpoint was
+// pinned to be copied to a savepoint, the event comes when the copying has ended and its result has
+// been persisted. If the checkpoint was pinned so that another job could start from it, the event
+// comes when that job no longer needs the checkpoint.
 type Unpinned struct {
 	ID        stream.CheckpointID
 	TriggerID string
-	// Keep is set if the job was stopped, but no savepoint was written. The stop's checkpoint is then
-	// the snapshot from which the job can continue, so it is kept regardless of Retention.
+	// Keep says that checkpoint ID must be kept regardless of Retention. It is set if the job was
+	// stopped with that checkpoint and no savepoint was written. The job can then be resumed only from
+	// that checkpoint.
 	Keep bool
 }
 
-// PinRequested asks to keep a checkpoint because another job is about to start from it. The
-// checkpoint is kept until Unpinned names the same pin. The coordinator responds immediately, with
-// Pinned or PinRefused.
+// PinRequested asks the coordinator to keep checkpoint ID, because another job is about to start
+// from it. The coordinator responds immediately, with the effect Pinned or PinRefused. The field
+// Pin is the name of the pin. The checkpoint is kept until an Unpinned event arrives with that name
+// in its TriggerID.
 type PinRequested struct {
 	ID  stream.CheckpointID
 	Pin string
@@ -200,17 +209,18 @@ type PinRequested struct {
 // the checkpoints that are not to be kept, and then emits CleanedUp.
 type JobEnded struct {
 	State string // FINISHED, FAILED or CANCELED
-	// Discard deletes the checkpoints regardless of Retention, because no job may start from them.
-	// Discard is set if the new job of a blue/green upgrade ends before the switch from the old job.
-	// The new job has published nothing by then.
+	// Discard is set if the new job of a blue/green upgrade has ended before it took over from the old
+	// job. Such a job has published nothing, and no job may start from its checkpoints. The
+	// coordinator therefore deletes them, regardless of Retention.
 	Discard bool
 	// Retain keeps the newest checkpoint regardless of Retention, because an upgrade starts the next
 	// job from that checkpoint.
 	Retain bool
 }
 
-// Stop ends the coordinator without cleaning up, because this process no longer leads or is
-// shutting down. It does not stop the job; for that, see CheckpointRequested.
+// Stop shuts the coordinator down without any clean-up. It is sent when this process is no longer
+// the leader, or is shutting down. The event does not stop the job. To stop the job, send
+// CheckpointRequested instead.
 type Stop struct{}
 
 // ---- from the subtasks ----
@@ -222,22 +232,23 @@ type Acked struct {
 	// Operators are the snapshots of the subtask's chained operators. Each contains only this
 	// subtask's state.
 	Operators []*metapb.OperatorSnapshot
-	// StillReads names files that must not be deleted, although no run of this ack has them. They hold
-	// in-flight records of the restored checkpoint, and the running subtask has not finished reading
-	// them. Names are relative to the job's checkpoint folder, or absolute for files of another job.
+	// StillReads lists the files from which the subtask is still reading the in-flight records of the
+	// restored checkpoint. These files must not be deleted, although they belong to no sorted run in
+	// this ack. A file's name is relative to the job's checkpoint folder, or absolute if the file
+	// belongs to another job.
 	StillReads []string
 	NewBytes   uint64
 	Timings    Timings
 	// Unverified reports that the ack lists restored state files that have not been read since the
 	// restore, and so may be damaged.
 	Unverified bool
-	// Unrepaired is set if a Repair has asked the subtask to replace a damaged run, and the subtask
-	// could not do so. It gives the reason. The ack then still lists the damaged run.
+	// Unrepaired is the reason why the subtask could not replace a damaged run after a Repair had
+	// asked it to. The ack then still lists the damaged run. In all other cases Unrepaired is "".
 	Unrepaired string
-	// Passed concerns a poison record, that is, a record that is suspected of making the job fail. If
-	// this subtask is a source and has read that record before the barrier, Passed is the record's id.
-	// Otherwise it is "". If the checkpoint then completes, the job has processed the record without
-	// failing.
+	// Passed is the id of a suspected poison record (a record that makes the job fail) that this
+	// subtask has read before the barrier. Only a source sets the field, and it is "" if there is no
+	// such record. If the checkpoint completes, it proves that the job has processed the record
+	// without failing.
 	Passed string
 	// Backlog reports that the subtask's first operator is a join that has not yet emitted all results
 	// of the records before the barrier; see closing.go.
@@ -323,8 +334,9 @@ type ObjectsListed struct {
 	Outcome Outcome
 }
 
-// FileVerified is the result of VerifyFile. Problem is "" if the file is intact. Otherwise Damaged
-// is true if the file is corrupt or missing, and false if the checkpoint storage was unavailable.
+// FileVerified is the result of VerifyFile. If the file is intact, Problem is "". If the file is
+// corrupt or missing, both Problem and Damaged are set. If the checkpoint storage was unavailable,
+// Problem is set and Damaged is false.
 type FileVerified struct {
 	Path    string
 	Damaged bool

@@ -9,7 +9,9 @@ import (
 
 // StoredFile is an object in the checkpoint storage that a checkpoint lists.
 type StoredFile struct {
-	Base     string // the folder of another job's snapshot, or "" for the job's own checkpoint folder
+	// Base is the folder that contains the file, if the file belongs to the snapshot of another job.
+	// It is "" if the file is in this job's own checkpoint folder.
+	Base     string
 	Name     string
 	Operator string // uid of the first operator that has data in the file; "" for _metadata
 	Parts    []FilePart
@@ -37,7 +39,8 @@ func pathOf(base, name string) string {
 	return base + "/" + name
 }
 
-// storedFiles returns the files that a restore of d needs, by path.
+// storedFiles returns the files that are needed to restore the checkpoint d. The key of the map is
+// the file's path (see pathOf).
 func storedFiles(d *Completed) map[string]*StoredFile {
 	files := map[string]*StoredFile{}
 	add := func(uid, base, name string, p FilePart) {

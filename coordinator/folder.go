@@ -6,18 +6,21 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// A checkpoint folder on a file system disappears if it is unmounted, moved or deleted. The running
-// subtasks then have the only copy of the state. Checkpoints fail without the folder, and too many
-// failures normally restart the job. If the job restarted now, it would lose the state of those
-// subtasks, and would find nothing to restore (I53).
+// This file keeps failed checkpoints and rescales from restarting the job while its checkpoint
+// folder is missing (I53). A folder on a file system disappears if it is unmounted, moved or
+// deleted. The running subtasks then have the only copy of the state. Checkpoints fail without the
+// folder, and too many failures normally restart the job. Such a restart would lose the state of
+// those subtasks, and would find nothing to restore.
 //
 // So the coordinator checks the folder after each failure that counts against
-// Config.TolerableFailures. It also checks the folder if a rescale has requested a checkpoint and
-// that checkpoint has failed, because the rescale restarts the job too. In both cases, the
-// coordinator lets the job restart only if the folder exists.
+// Config.TolerableFailures. It also checks the folder when a checkpoint that a rescale has
+// requested fails, because a rescale restarts the job too. In both cases, the coordinator lets the
+// job restart only if the folder exists.
 
-// checkFolder asks whether the checkpoint folder exists, after a checkpoint has failed. An object
-// store has no folder that could disappear, so for such a store the check succeeds immediately.
+// checkFolder asks the JobMaster to check whether the checkpoint folder still exists. It is called
+// after a checkpoint has failed, and when a rescale asks for a checkpoint after the terminal one.
+// If the checkpoint storage is an object store, there is no folder that could disappear, so the
+// check succeeds immediately.
 func (c *Coordinator) checkFolder(now time.Time, f CheckFolder, effects []Effect) []Effect {
 	f.Newest, f.Incarnation = c.newestID(), c.incarnation
 	if c.config.LocalFolder && c.phase < PhaseFinished {
@@ -36,9 +39,10 @@ func (c *Coordinator) folderChecked(now time.Time, e FolderChecked, effects []Ef
 		// The result is outdated: the job has ended, restarted or completed a checkpoint since the check
 		// was requested.
 	case c.folderMissing && e.NewestMissing:
-		// The folder was missing earlier. Even if it exists again, it lacks the newest checkpoint, so the
-		// job must still not restart. When the next checkpoint completes, all files of that checkpoint
-		// are verified (folderIsBack), so that missing files are found and written again.
+		// The job must not restart, so e.Fail is ignored. An earlier check has found the folder missing.
+		// The folder may exist again, but the newest checkpoint is not in it. When a later checkpoint
+		// completes, folderIsBack has all its files verified, so that the missing ones are found and
+		// written again.
 	case e.Missing:
 		c.folderMissing = true
 		effects = append(effects, Verdict{Kind: FolderMissing})
@@ -55,8 +59,9 @@ func (c *Coordinator) folderChecked(now time.Time, e FolderChecked, effects []Ef
 	return effects
 }
 
-// folderIsBack is called when a checkpoint completes. If the folder was missing before, that
-// checkpoint may list older files that are gone, so all its files are verified.
+// folderIsBack starts a verification of all files of the newest checkpoint if the checkpoint folder
+// had been found missing. It is called whenever a checkpoint completes. The completion shows that
+// the folder exists again, but the checkpoint may list older files that were lost with the folder.
 func (c *Coordinator) folderIsBack(now time.Time) {
 	if c.folderMissing {
 		c.folderMissing = false

@@ -36,8 +36,9 @@ type CheckpointCompletedInfo struct {
 	NewBytes      uint64 // bytes written for this checkpoint
 	StateBytes    uint64 // total size of keyed state, operator state and in-flight records
 	MetadataBytes uint64
-	// Passed identifies a record that was suspected of making the job fail, if this checkpoint proves
-	// that the job has processed the record (Acked.Passed). Otherwise the field is "".
+	// The field Passed is the id of a record that was suspected of making the job fail. The field is
+	// set only if this checkpoint proves that the job has processed that record without failing.
+	// Otherwise it is "". See Acked.Passed.
 	Passed string
 	// Each of these is the maximum over all subtasks.
 	StartDelay, Alignment, Sync, Async, LongestStall time.Duration

@@ -60,9 +60,9 @@ func (c *Coordinator) deployed(now time.Time, e Deployed, effects []Effect) []Ef
 }
 
 // newestUsable returns the checkpoint from which recovery starts, or nil. That is the newest
-// completed checkpoint whose field Metadata is set. The field is nil only if a takeover or a
-// restore has found the checkpoint damaged. Damage that the verification has found does not count
-// here; see NewestWhole for that.
+// completed checkpoint that neither a takeover nor a restore has found damaged. Such damage is
+// recorded as a nil Completed.Metadata. Unlike NewestWhole, newestUsable ignores the damage that
+// the verification has found.
 func (c *Coordinator) newestUsable() *Completed {
 	for i := len(c.completed) - 1; i >= 0; i-- {
 		if c.completed[i].Metadata != nil {
@@ -72,13 +72,14 @@ func (c *Coordinator) newestUsable() *Completed {
 	return nil
 }
 
-// adopted handles attempts that have kept running while they had no leader. It makes them the
-// current attempts of their subtasks. It also repeats two messages that they may have missed: Abort
-// and NotifyCompleted.
+// adopted is the handler of the event Adopted, which lists attempts that have kept running without
+// a leader. It records each attempt as the current one of its subtask. It also repeats two messages
+// that the attempts may have missed: Abort and NotifyCompleted.
 //
-// The Abort covers all checkpoint ids that may have been triggered and can no longer complete. A
-// subtask stops processing when it acks the checkpoint of a stop. Without the Abort, it would stay
-// stopped until the next barrier, which may never come in a job without periodic checkpoints.
+// The Abort covers all checkpoint ids that may have been triggered and can no longer complete. One
+// of these checkpoints may belong to a stop, and a subtask stops processing when it acks such a
+// checkpoint. Without the Abort, the subtask would stay stopped until the next barrier. In a job
+// without periodic checkpoints, that barrier may never come.
 //
 // NotifyCompleted names the newest completed checkpoint. The old leader may have written that
 // checkpoint's pointer, and died before it notified the subtasks. If the notification were not
@@ -93,7 +94,7 @@ func (c *Coordinator) adopted(now time.Time, e Adopted, effects []Effect) []Effe
 		newest = stream.CheckpointID(c.completed[n-1].Pointer.CheckpointId)
 	}
 	kept := newest
-	for _, p := range c.open { // a checkpoint that is being committed may still complete
+	for _, p := range c.open { // don't abort a checkpoint that is being committed; it may complete
 		kept = max(kept, p.id)
 	}
 	if used := c.next - 1; used > kept {
@@ -230,8 +231,9 @@ func (c *Coordinator) loseAll(now time.Time, executions []job.Execution, reason 
 	someLost := false
 	for _, e := range executions {
 		i, ok := find(c.members, e.Subtask)
-		// The subtask is lost if e is its current attempt, or a newer attempt that is being deployed in
-		// place of the current one. The loss of an older attempt is ignored.
+		// Mark the subtask as lost unless e is older than the subtask's current attempt. The execution
+		// e is newer than the current attempt if e is being deployed to replace that attempt (see
+		// assign).
 		if ok && c.members[i].status != lost && !e.Attempt.Less(c.members[i].execution.Attempt) {
 			c.members[i].status = lost
 			someLost = true

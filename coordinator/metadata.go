@@ -10,7 +10,8 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// metadataVersion is CheckpointMetadata.format_version.
+// metadataVersion is the version of the _metadata format that the coordinator writes. It is stored
+// in CheckpointMetadata.FormatVersion.
 const metadataVersion = 1
 
 // metadataOf builds the _metadata of p from its acks.
@@ -71,10 +72,10 @@ func (c *Coordinator) Newest() Completed {
 	return Completed{}
 }
 
-// markCurrentSchemas records in the snapshot sub which schema the operator op currently writes for
-// each of its states. It is needed for programs that were built with earlier releases of Weir.
-// Their acks list the schemas of a state, but do not say which one is current. markCurrentSchemas
-// takes that information from the job's plan.
+// markCurrentSchemas completes the acks of programs that were built with earlier releases of Weir.
+// These acks list the schemas of each state, but do not say which schema the operator currently
+// writes. The method takes that information from op, the operator in the job's plan, and records it
+// in sub, the snapshot of one subtask.
 func (c *Coordinator) markCurrentSchemas(op *metapb.Operator, sub *metapb.SubtaskSnapshot) {
 	if len(sub.Schemas) < 2 {
 		return

@@ -16,17 +16,18 @@ import (
 // coordinator lists the checkpoint folder. The coordinator sweeps after each deployment, once the
 // replaced attempts have had time to stop. It sweeps again when the job has ended.
 //
-// An object is an orphan if two conditions hold. First, it is not in the registry (registry.go).
-// Second, its name shows that it belongs either to an attempt that can never ack again
-// (Coordinator.dead), or to a checkpoint that is neither complete nor in progress.
+// The name of an object shows which attempt or checkpoint owns it. An object is an orphan if it is
+// not in the registry (registry.go) and its owner is gone. An attempt is gone if it can never ack
+// again (Coordinator.dead). A checkpoint is gone if it is neither complete nor in progress.
 //
-// Deleting such an object is safe, because no later ack can list it. A live attempt lists only the
-// objects that it has restored and those that it has written itself. The former are in the
-// registry, and the latter have the live attempt in their names.
+// Deleting an orphan is safe, because no later ack can list it. A live attempt lists only objects
+// that it has restored or written itself. The restored objects are in the registry, and the names
+// of the written objects show that the live attempt owns them.
 
-// sweepState is the state of the search for orphans. The search returns from sweepListing to
-// sweepWaiting if the listing of the checkpoint folder has failed, or if the job was deployed again
-// after the search had been scheduled.
+// sweepState is the state of the search for orphans. A search is repeated in two cases, in which
+// the state goes from sweepListing back to sweepWaiting. In the first case, the listing of the
+// checkpoint folder has failed. In the second, the job was deployed again after the search had been
+// scheduled, so the replaced attempts may have written files during the listing.
 //
 //	idle ──all subtasks run──▶ waiting ──time──▶ listing ──▶ idle
 //	  └───── the job has ended ────────────────▶ listing ──▶ idle
@@ -40,8 +41,8 @@ const (
 )
 
 // planSweep schedules a search for orphans, to start after the delay Config.OrphansAfter. A search
-// that is already scheduled is not postponed, because a job that keeps restarting would otherwise
-// never be searched.
+// that is already scheduled keeps its time. If each deployment postponed the search, the orphans of
+// a job that keeps restarting would never be deleted.
 func (c *Coordinator) planSweep(now time.Time) {
 	c.quietAt = now.Add(c.config.OrphansAfter)
 	if c.sweep == sweepIdle {
@@ -98,10 +99,11 @@ func (c *Coordinator) objectsListed(now time.Time, e ObjectsListed, effects []Ef
 // checkpoints can list. Its submatch is the attempt that wrote the object, such as "e1.n2".
 var writtenBy = regexp.MustCompile(`(?:^|[-/.])(e[0-9]+\.n[0-9]+)(?:[-/.]|$)`)
 
-// orphan reports whether the object with this name may be deleted. An object whose name does not
-// follow the job's naming scheme is never an orphan, because it may belong to somebody else (I26).
-// An object in the folder chk-N is not an orphan either if this leader has not yet reached
-// checkpoint id N. A later leader may have written that object.
+// orphan reports whether the object with this name is an orphan, and may therefore be deleted.
+//
+// An object whose name does not follow the job's naming scheme is never an orphan, because it may
+// belong to somebody else (I26). An object in the folder chk-N can be an orphan only if N is less
+// than this leader's next checkpoint id. Otherwise a later leader may have written the object.
 func (c *Coordinator) orphan(name string) bool {
 	if c.registry.objects[name] != nil {
 		return false
@@ -114,7 +116,10 @@ func (c *Coordinator) orphan(name string) bool {
 	number, isCheckpoint := strings.CutPrefix(folder, "chk-")
 	n, err := strconv.ParseUint(number, 10, 64)
 	id := stream.CheckpointID(n)
-	ours := rest == "_metadata" || strings.HasPrefix(rest, "inflight-") // files that only this checkpoint uses
+	// In the folder chk-N, only _metadata and the files of in-flight records can be orphans. A later
+	// checkpoint may still list such a file of in-flight records (Acked.StillReads), but the file is
+	// then in the registry.
+	ours := rest == "_metadata" || strings.HasPrefix(rest, "inflight-")
 	return isCheckpoint && err == nil && ours && id < c.next &&
 		!c.isCompleted(id) && c.find(id) == nil && !c.writing[id] && !slices.Contains(c.subsumed, id)
 }

@@ -7,11 +7,12 @@ import (
 
 // Phase is the state of the coordinator, which follows the life cycle of its job.
 //
-// The diagram shows the usual transitions; phaseMoves lists all of them. "Lost" means that an
-// attempt was lost. The coordinator enters PhaseCommitting when the pointer of the terminal
-// checkpoint, or of a stop's checkpoint, is committed. A new leader enters that phase directly if
-// the newest checkpoint is the terminal one. If an attempt is lost in PhaseCommitting, its subtask
-// is deployed again from the terminal checkpoint, and is told again to commit.
+// The diagram shows the usual transitions; phaseMoves lists all of them. The label "lost" means
+// that an attempt was lost. In PhaseCommitting, the sinks commit the job's last results. The
+// coordinator enters that phase when the terminal checkpoint, or a stop's checkpoint, has
+// completed. A new leader enters that phase directly if the newest checkpoint is the terminal one.
+// If an attempt is lost in PhaseCommitting, its subtask is deployed again from the terminal
+// checkpoint, and is told again to commit.
 //
 //	                    TookOver            all subtasks run
 //	          ┌─────┐ ──────────▶ ┌──────────┐ ─────────▶ ┌─────────┐
@@ -49,7 +50,7 @@ const (
 	PhaseStarting                // not all subtasks are running yet
 	PhaseRunning                 // checkpoints are triggered
 	PhaseDraining                // all sources have ended; other subtasks still have records to process
-	PhaseEnding                  // all subtasks have ended; the terminal checkpoint is to be taken
+	PhaseEnding                  // every subtask's input has ended; the terminal checkpoint is due
 	PhaseCommitting              // the terminal checkpoint is complete; sinks are committing
 	PhaseFinished                // everything is committed; waiting for JobEnded
 	PhaseCleaning                // the job has ended; checkpoints that are not kept are deleted
@@ -95,7 +96,8 @@ func phaseTable() string {
 	return b.String()
 }
 
-// enter moves the coordinator to phase to.
+// enter moves the coordinator to the given phase. It panics if phaseMoves does not allow that
+// transition.
 func (c *Coordinator) enter(to Phase) {
 	for _, p := range phaseMoves[c.phase] {
 		if p == to {

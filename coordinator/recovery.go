@@ -25,10 +25,10 @@ func (c *Coordinator) markDamaged(effects []Effect) []Effect {
 			d := &c.completed[i]
 			if id := stream.CheckpointID(d.Pointer.CheckpointId); d.Metadata != nil &&
 				(id == bad.ID || bad.listedBy(d.Metadata)) {
-				// Keep a copy of the terminal checkpoint's _metadata before the field Metadata is cleared.
-				// Sinks that are still running may yet commit that checkpoint, so the job may still finish. It
-				// then reports its named results (like Flink's accumulators), which are stored in this
-				// _metadata.
+				// The terminal checkpoint's _metadata has the job's named results (like Flink's accumulators),
+				// which the job reports when it finishes. The job can finish even though that checkpoint is
+				// damaged, because running sinks may still commit it. So save the _metadata before the field
+				// Metadata is cleared.
 				if d.Pointer.Terminal {
 					c.terminal = d.Metadata
 				}
@@ -132,7 +132,9 @@ func unreadableMessage(damaged []Completed) string {
 	return strings.Join(append(lines, advice.VerifySnapshot(damaged[0].Pointer.Path).String()), "\n")
 }
 
-// problems returns one line for each of the newest damaged checkpoints.
+// problems describes the damaged checkpoints for an error message, with one line for each. It
+// describes at most maxProblems checkpoints, and then adds a line with the number of the remaining
+// ones. The caller passes the newest checkpoint first.
 func problems(damaged []Completed) (lines []string) {
 	for i, d := range damaged {
 		if i == maxProblems {

@@ -15,9 +15,9 @@ import (
 // A checkpoint lists an object as a file of a sorted run, as a file of in-flight records, or as a
 // file that a subtask still reads (Acked.StillReads). An object is deleted when no retained,
 // pending or pinned checkpoint lists it, and one of the following holds:
-//   - The attempt that wrote the object has since acked a checkpoint without listing the object,
-//     and that checkpoint has completed. A subtask never lists a sorted run again after dropping
-//     it, so the deletion is safe even though the attempt is still running.
+//   - The attempt that wrote the object has left the object out of a later ack, and the checkpoint
+//     of that ack has completed. The attempt may still be running. The deletion is safe because a
+//     subtask never lists a sorted run again after dropping it.
 //   - The attempt that wrote the object is dead: a fenced transaction in the HA store has replaced
 //     it with another attempt, so its acks no longer count.
 //
@@ -38,9 +38,12 @@ type registry struct {
 type objectState uint8
 
 const (
-	listed   objectState = iota // the attempt that wrote the object may list it in a later ack
-	released                    // the writer has left the object out of a completed checkpoint
-	deleting                    // DeleteObjects is in progress
+	listed objectState = iota // the attempt that wrote the object may list it in a later ack
+	// released means that the attempt that wrote the object will never list it again, because the
+	// attempt has left it out of a later checkpoint that has completed. The object is deleted as soon
+	// as no checkpoint lists it.
+	released
+	deleting // DeleteObjects is in progress
 )
 
 type object struct {
@@ -64,18 +67,17 @@ func foreign(name string) bool {
 }
 
 // addReferences adds a reference from checkpoint id to each object that an ack or a _metadata
-// lists. The method open must have been called for that checkpoint. If a listed object is already
-// being deleted, the ack is invalid, and addReferences returns that object's name. Otherwise it
-// returns "".
+// lists. The caller must have called r.open(id) first. The result is normally "". If a listed
+// object is already being deleted, the result is that object's name, and the ack is invalid.
 func (r *registry) addReferences(
 	id stream.CheckpointID, operators []*metapb.OperatorSnapshot, stillReads []string, attempt string,
 ) (gone string) {
 	return r.register(r.snapshots[id], id, operators, stillReads, attempt)
 }
 
-// addUnreferenced registers the objects of an ack that no longer counts, for example because its
-// checkpoint was aborted. Registering the objects ensures that they are deleted eventually. No
-// checkpoint gets a reference to them.
+// addUnreferenced registers the objects of an ack without adding references to them, so that the
+// objects are eventually deleted. It is used for an ack that becomes part of no checkpoint, for
+// example because its checkpoint was aborted.
 func (r *registry) addUnreferenced(
 	id stream.CheckpointID, operators []*metapb.OperatorSnapshot, stillReads []string, attempt string,
 ) {
@@ -83,11 +85,12 @@ func (r *registry) addUnreferenced(
 }
 
 // register adds objects to the registry: the files of the given operator snapshots, and the files
-// in stillReads. It skips files outside of the job's checkpoint folder.
+// in stillReads. It skips files outside of the job's checkpoint folder. If one of the objects is
+// already being deleted, register returns the name of that object. Otherwise it returns "".
 //
-// The parameter snapshot is the set of objects that checkpoint id lists, or nil. If it is not nil,
-// register adds each object to the set, and counts one reference for each object that is new in the
-// set. The result is the name of an object that is already being deleted, or "".
+// The parameter snapshot collects the objects that the checkpoint with the given id lists. register
+// adds each object to that set, and counts one reference if the set did not have the object yet. If
+// snapshot is nil, no references are counted.
 func (r *registry) register(
 	snapshot map[string]bool, id stream.CheckpointID, operators []*metapb.OperatorSnapshot, stillReads []string,
 	attempt string,
@@ -137,17 +140,17 @@ func (r *registry) register(
 	return gone
 }
 
-// complete is called when checkpoint id has completed. It moves the objects that their writers have
-// dropped to the state released. In that state an object is deleted as soon as no checkpoint refers
-// to it.
+// complete releases the objects that their writers no longer use. It is called when the checkpoint
+// with the given id has completed. A released object is deleted as soon as no checkpoint refers to
+// it.
 //
-// An object is released if three conditions hold. The object was first listed for an earlier
-// checkpoint. The attempt that wrote the object took part in checkpoint id. And checkpoint id does
-// not list the object.
+// An object is released if three conditions hold. First, the object was first listed for an earlier
+// checkpoint. Second, the attempt that wrote the object took part in the completed checkpoint.
+// Third, the completed checkpoint does not list the object.
 //
 // The first condition matters for concurrent checkpoints. Suppose that an object is first acked for
 // checkpoint 8, and that checkpoint 7 then completes. Checkpoint 7 lacks the object because the
-// object is newer, and not because it was dropped.
+// object is newer, and not because its writer has stopped using it.
 func (r *registry) complete(id stream.CheckpointID, attempts map[string]bool) {
 	snapshot := r.snapshots[id]
 	for name, o := range r.objects { // the order does not matter

@@ -10,29 +10,32 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// When the verification finds a damaged file, the coordinator triggers a checkpoint without delay.
-// Before each trigger it tells the subtasks which runs they must write again. A file counts as
-// repaired when the newest checkpoint no longer lists it. A damaged _metadata or file of in-flight
-// records is repaired by any checkpoint, because each checkpoint writes these files itself.
+// This file repairs the damaged files that the verification finds. The coordinator triggers a
+// checkpoint as soon as damage is found. Before each trigger it tells the subtasks which runs they
+// must write again. A file counts as repaired when the newest checkpoint no longer lists it. Any
+// new checkpoint repairs a damaged _metadata or a damaged file of in-flight records, because each
+// checkpoint writes its own files of these kinds.
 //
 // Checkpoints continue during the repair, so that sinks can commit. But a checkpoint that lists a
-// damaged file never subsumes an intact checkpoint (I52).
+// damaged file never subsumes an intact checkpoint (I52). A rescale waits while any file is
+// damaged.
 //
-// Until the repair, the running subtasks have the only intact copy of the state, so the coordinator
-// avoids ending them (I53). Failed checkpoints do not fail the job, a stop is refused or withdrawn,
-// and a rescale waits. This protection continues even if the repair fails, because somebody may
-// still restore the file from a backup. A cancel and a stop with drain remain possible, and a
-// subtask that fails still causes a restart.
+// While a file other than _metadata is damaged, the running subtasks have the only intact copy of
+// the state (Coordinator.stateDamaged). The coordinator therefore avoids ending them (I53): failed
+// checkpoints do not fail the job, and a stop without drain is refused or withdrawn. This
+// protection continues even if the repair fails, because somebody may still restore the file from a
+// backup. The job can still be cancelled or stopped with drain, and a subtask that fails still
+// causes a restart.
 //
 // If nothing but a _metadata is damaged, stops are allowed, and too many failed checkpoints fail
-// the job as usual. That is because the coordinator has the content of that file in memory
-// (Coordinator.stateDamaged). A rescale waits even in this case.
+// the job as usual. That is because the coordinator has the content of that file in memory.
 
 const (
-	// repairTries is how often a repair is tried before the coordinator reports that it has not
-	// worked. One try is not enough, because the checkpoint's barrier may reach a subtask before the
-	// Repair message does. Checkpoints that fail, and checkpoints that complete with the damaged file,
-	// are counted separately against this limit.
+	// repairTries is the number of unsuccessful tries after which the coordinator reports that a
+	// repair has not worked. One try is not enough, because the checkpoint's barrier may reach a
+	// subtask before the Repair message does. A try is unsuccessful if its checkpoint fails, or if the
+	// checkpoint completes but still lists the damaged file. Each of these two cases has its own
+	// counter, and the limit applies to each counter.
 	repairTries = 2
 	// maxRelapses limits the repairs on a storage that keeps corrupting files. A relapse occurs when a
 	// verification pass finds damage in a file that was written during that same pass. After
@@ -51,9 +54,10 @@ func (c *Coordinator) StateAtRisk() bool {
 	return c.stateDamaged() || c.Suspected() || c.sourceAtRisk()
 }
 
-// stateDamaged is like Damaged, but ignores a damaged _metadata. A restart under this leader
-// normally does not read that file, because the coordinator has its content in memory and sends it
-// to the workers. Only a worker with much inline state reads the file itself (restore/delivery.go).
+// stateDamaged reports whether a file of the newest checkpoint other than _metadata is known to be
+// damaged. Unlike Damaged, it ignores _metadata, because a restart under this leader normally does
+// not read that file: the coordinator has the content in memory and sends it to the workers. The
+// exception is a worker with much inline state, which reads _metadata itself (restore/delivery.go).
 func (c *Coordinator) stateDamaged() bool {
 	return slices.ContainsFunc(c.verification.state.Damaged, func(d *metapb.DamagedFile) bool { return d.Operator != "" })
 }
@@ -105,10 +109,10 @@ func (v *verification) alert(reason string, effects []Effect) []Effect {
 	return append(effects, Verdict{Kind: NotRepaired})
 }
 
-// repairFailed is called when checkpoint p has failed. If p was expected to repair the known
-// damage, and the cause lies in p itself (Cause.counts), the failure counts as a failed repair.
-// After repairTries such failures, repairFailed reports that the damage is not repaired. The
-// coordinator keeps trying all the same.
+// repairFailed counts the failure of checkpoint p as a failed repair, if p was expected to repair
+// the known damage. It ignores the causes that do not count against TolerableFailures, such as the
+// loss of a subtask (Cause.counts). After repairTries failed repairs, it reports that the damage is
+// not repaired. The coordinator still keeps trying to repair the damage.
 func (v *verification) repairFailed(p *checkpoint, cause Cause, reason string, effects []Effect) []Effect {
 	if v.repairFrom == 0 || p.id < v.repairFrom || !cause.counts() {
 		return effects
@@ -123,10 +127,10 @@ func (v *verification) repairFailed(p *checkpoint, cause Cause, reason string, e
 // checkpoint has been triggered since the repair was scheduled (verification.repairFrom).
 func (c *Coordinator) repairDue() bool { return c.next <= c.verification.repairFrom }
 
-// requestRepair emits Repair for the runs in damaged files, unless repairs are paused
-// (verification.pausedUntil). While there is damage, it is called before every Trigger. One Repair
-// would not be enough: the message may be lost, and a subtask that has restarted knows nothing of
-// the damage.
+// requestRepair asks the subtasks to rewrite the runs that have data in damaged files (Repair). It
+// does nothing while repairs are paused (verification.pausedUntil). As long as there is damage, the
+// coordinator calls requestRepair before every Trigger. One Repair would not be enough: the message
+// may be lost, and a subtask that has restarted knows nothing of the damage.
 func (c *Coordinator) requestRepair(to []job.Execution, effects []Effect) []Effect {
 	var runs []string
 	for _, d := range c.verification.state.Damaged {
@@ -157,9 +161,9 @@ func (c *Coordinator) followNewest(now time.Time, effects []Effect) []Effect {
 	return v.repaired(now, v.newest, func(d *metapb.DamagedFile) bool { return v.files[d.Path] == nil }, effects)
 }
 
-// repaired records the repair of each damaged file that the predicate selects. The parameter by is
-// the id of the checkpoint that has replaced those files, or 0 if the files themselves are intact
-// again.
+// repaired marks damaged files as repaired. It marks each file for which the predicate returns
+// true. The parameter "by" is the id of the checkpoint that has replaced those files, or 0 if the
+// files themselves are intact again.
 func (v *verification) repaired(now time.Time, by uint64, is func(*metapb.DamagedFile) bool, effects []Effect) []Effect {
 	s := v.state
 	var files []*metapb.DamagedFile
@@ -178,9 +182,9 @@ func (v *verification) repaired(now time.Time, by uint64, is func(*metapb.Damage
 	s.RepairedFiles += uint64(len(files))
 	s.Repaired = slices.Concat(files, s.Repaired)
 	s.Repaired = s.Repaired[:min(len(s.Repaired), maxListed)]
-	// The pass must also verify the files that have replaced the damaged ones. It picks up new files
-	// only at the start of a round, and it may have used up its rounds (maxRounds). Lowering the count
-	// allows it more rounds.
+	// The verification pass must also read the files that have replaced the damaged ones. A pass works
+	// in rounds, and picks up new files only at the start of a round. This pass may already have
+	// reached maxRounds, so lower v.rounds to allow further rounds.
 	v.rounds = min(v.rounds, 1)
 	return append(effects, Verdict{Repaired, files})
 }
@@ -208,13 +212,17 @@ func (c *Coordinator) checkRepair(now time.Time, p *checkpoint, effects []Effect
 	return append(effects, Verdict{Kind: NotRepaired})
 }
 
-// NotAsked is the reason in Integrity.Unrepaired if the subtasks have ignored Repair.
+// NotAsked is the value of Integrity.Unrepaired if the subtasks have neither repaired a damaged
+// file of keyed state nor reported why they can't. The coordinator then assumes that the job's
+// program is too old to understand the request for a repair.
 const NotAsked = "its program was built with a release of Weir that does not repair files"
 
-// forgetVerification discards the results of the verification. It is called when the job falls back
-// to an older checkpoint, which lists other files. The next pass is then scheduled as if it were
-// the job's first, for the time verification.firstAt. That time has usually passed, so the pass
-// begins immediately.
+// forgetVerification discards the results of the verification, except for the record of past
+// repairs. It is called when the job falls back to an older checkpoint, which lists other files. It
+// is also called at a takeover if the job has no checkpoint, or if the newest one is damaged.
+//
+// The next pass is then due at the same time as the job's first pass (verification.firstAt). That
+// time has usually passed, so the pass begins immediately.
 func (c *Coordinator) forgetVerification() {
 	v := &c.verification
 	*v = verification{

@@ -29,8 +29,9 @@ type request struct {
 	once    bool // refuse the request if its checkpoint expires
 	verify  bool // verify the checkpoint's files before the response
 	copied  bool // the stop's checkpoint will be copied to a savepoint
-	// leaves says that the barrier of this stop need not wait for the operators' due timers to fire.
-	// The job that is later started from the stop's snapshot fires them instead.
+	// The field leaves is set if this stop may leave due timers unfired
+	// (CheckpointRequested.LeaveTimers). The stop's barrier then need not wait for those timers. The
+	// job that is later started from the stop's snapshot fires them instead.
 	leaves bool
 	retryState
 }
@@ -50,10 +51,10 @@ const lastTaken = "the job has taken its last checkpoint"
 func (c *Coordinator) checkpointRequested(now time.Time, e CheckpointRequested, effects []Effect) []Effect {
 	switch {
 	case c.phase == PhaseCommitting && e.Restart:
-		// A rescale has asked for a checkpoint, but none follows the terminal checkpoint. The request
-		// must be refused, and the rescale then restarts the job from its newest checkpoint. If that
-		// checkpoint may be damaged, the refusal is withheld, and the request stays queued until the job
-		// has ended (I53).
+		// A rescale has requested a checkpoint, but the job has already taken its terminal checkpoint and
+		// takes no more. Normally the request is refused, and the rescale then restarts the job from its
+		// newest checkpoint. If that checkpoint may be damaged, the job must not restart (I53). The
+		// request then gets no response, and stays queued until the job has ended.
 		if !c.Unrestorable() {
 			return c.checkFolder(now, CheckFolder{Restart: Refused{e.TriggerID, lastTaken}}, effects)
 		}
@@ -71,8 +72,8 @@ func (c *Coordinator) checkpointRequested(now time.Time, e CheckpointRequested, 
 		c.verifyNow(now, e.TriggerID)
 		return effects
 	case e.Kind == stream.StopBarrier && c.Suspected():
-		// The stop must wait until all suspect files are verified. To shorten that wait, the files that
-		// could not be read are read again now.
+		// A stop without drain must wait until all suspect files are verified. To shorten that wait,
+		// any reads that have failed are retried now, without the usual delay.
 		c.verification.againAt = now
 	}
 	if e.Last {
@@ -149,7 +150,7 @@ func (c *Coordinator) nextRequests() (stream.BarrierKind, []request) {
 		case kind == stream.FullBarrier:
 			return !r.pins()
 		case r.kind == stream.FullBarrier:
-			return false // a request for a full checkpoint can't share an incremental one
+			return false // an incremental checkpoint can't satisfy a request for a full one
 		}
 		return kind != stream.CheckpointBarrier || !r.pins()
 	}
@@ -162,17 +163,18 @@ func (c *Coordinator) nextRequests() (stream.BarrierKind, []request) {
 	return kind, taken
 }
 
-// waits reports whether r must stay queued, whichever kind of checkpoint comes next.
+// waits reports whether request r must stay queued, whichever kind of checkpoint comes next. There
+// are three cases.
 //
 // A stop with drain waits for the terminal checkpoint.
 //
-// A request for a restart, such as a rescale, waits while the job may not be restorable. A stop
-// waits while files are suspect. Both requests would end subtasks that may have the only intact
-// state (I53).
+// A request that ends the running subtasks waits while those subtasks may have the only intact
+// state (I53). So a request that restarts the job, such as a rescale, waits while the job may not
+// be restorable. A stop without drain waits while files are suspect.
 //
 // A savepoint or a stop waits if a new leader has adopted the job and the job has no checkpoint
-// yet. The checkpoint for such a request is incremental, so it would list files of the source
-// snapshot. That snapshot may no longer exist (source.go).
+// yet. The request's checkpoint would be incremental, so it would list files of the snapshot that
+// the job was started from. That snapshot may no longer exist (source.go).
 func (c *Coordinator) waits(r request) bool {
 	return r.drain || r.restart && c.Unrestorable() || r.stops() && c.Suspected() || r.pins() && c.adoptedWithoutCheckpoint()
 }
@@ -217,11 +219,13 @@ func (c *Coordinator) retryOrReject(now time.Time, p *checkpoint, cause Cause, r
 	return effects
 }
 
-// withdrawn handles a request that its client has withdrawn, as the event Withdrawn describes.
+// withdrawn cancels a request that has been withdrawn. The event Withdrawn describes when a request
+// can no longer be cancelled.
 //
-// If a savepoint or a stop is in progress only for this request, its checkpoint is aborted. The
-// checkpoint continues, however, while an older checkpoint is in progress, because the abort would
-// make the older one hang (abortsAlone).
+// If the request is for a savepoint or a stop whose checkpoint is in progress, withdrawn aborts
+// that checkpoint under two conditions. First, the checkpoint is of the requested kind, and serves
+// no other request of that kind. Second, no older checkpoint is in progress, because the abort
+// would make the older checkpoint hang (see abortsAlone).
 func (c *Coordinator) withdrawn(now time.Time, e Withdrawn, effects []Effect) []Effect {
 	r, p := c.findRequest(e.TriggerID)
 	is := func(o request) bool { return o == r }
@@ -232,7 +236,9 @@ func (c *Coordinator) withdrawn(now time.Time, e Withdrawn, effects []Effect) []
 		c.requests = slices.DeleteFunc(c.requests, is)
 		return append(effects, Refused(e))
 	case p.kind == stream.TerminalBarrier && r.stops():
-		return effects // the job ends anyway
+		// The stop has coincided with the end of the job's input. The job ends with this checkpoint even
+		// without the stop, so the withdrawal is ignored.
+		return effects
 	}
 	p.requests = slices.DeleteFunc(p.requests, is)
 	needed := slices.ContainsFunc(p.requests, func(o request) bool { return o.kind == p.kind })
@@ -242,7 +248,10 @@ func (c *Coordinator) withdrawn(now time.Time, e Withdrawn, effects []Effect) []
 	return append(effects, Refused(e))
 }
 
-// withdrawStops withdraws every stop without drain that is queued or can still be aborted.
+// withdrawStops withdraws the requests to stop the job, so that the subtasks keep running while the
+// newest checkpoint may be damaged (I53). A request is withdrawn if it is still queued, or if its
+// checkpoint can still be aborted. A stop with drain is never withdrawn, because drained sources
+// can't resume.
 func (c *Coordinator) withdrawStops(now time.Time, reason string, effects []Effect) []Effect {
 	all := slices.Clone(c.requests)
 	for _, p := range c.open {
@@ -265,10 +274,12 @@ func (c *Coordinator) rejectAll(reason string, effects []Effect) []Effect {
 	return c.verification.refuseAsked(reason, effects)
 }
 
-// drainSources tells the sources to end if a stop with drain has been requested. Their split
-// enumerators are told to end too, because the terminal checkpoint starts only when all subtasks
-// have ended. Nothing is sent while a checkpoint is in progress, because that checkpoint's barrier
-// may not have reached the sources yet, and must reach them before they end.
+// drainSources tells the sources to end if a stop with drain has been requested. It also tells
+// their split enumerators to end, because the terminal checkpoint starts only when all subtasks
+// have ended.
+//
+// The barrier of a checkpoint in progress must reach the sources before they end, and it may not
+// have reached them yet. drainSources therefore sends nothing while a checkpoint is in progress.
 func (c *Coordinator) drainSources(effects []Effect) []Effect {
 	if c.drainSent || len(c.open) > 0 || !c.drains() {
 		return effects

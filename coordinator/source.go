@@ -13,8 +13,8 @@ import (
 //	no-claim  the job must not depend on the snapshot; checkpoints are full until one does not
 //	shared    checkpoints may refer to the snapshot
 //
-// In the state no-claim, the job takes full checkpoints until a checkpoint lists no state file of
-// the snapshot.
+// In the state no-claim, the job must stop depending on the source snapshot. The job therefore
+// takes full checkpoints until it has a checkpoint that lists no state file of that snapshot.
 //
 // The state becomes SourceNone, and SourceReleased is emitted, when the job needs no file of the
 // snapshot any more. A file is needed while a subtask still reads it, or while a retained
@@ -29,15 +29,15 @@ const (
 	SourceShared
 )
 
-// A new leader may adopt subtasks before the job has completed its first checkpoint. That leader
-// does not know whether the source snapshot still exists, so the running subtasks may have the only
-// copy of the state.
+// The following functions handle a new leader that adopts a job before the job's first checkpoint
+// has completed. If the job was started from a source snapshot, that leader does not know whether
+// the snapshot still exists. The running subtasks may have the only copy of the state.
 //
 // The coordinator therefore takes a checkpoint without delay, even if the job has no periodic ones.
-// That checkpoint is full, because an incremental one would list the files of the source snapshot.
-// A subtask can build a full checkpoint by merging its existing runs, but it would then read the
-// files of the source snapshot. The coordinator therefore asks the subtasks to write their state
-// from memory (a Repair without runs).
+// That checkpoint must not depend on the source snapshot. It is a full checkpoint, because an
+// incremental one would list the snapshot's files. The coordinator also asks the subtasks to write
+// their state from memory (a Repair without runs). Otherwise a subtask might build the full
+// checkpoint by merging its existing runs, and that merge would read the snapshot's files.
 //
 // Savepoints and stops wait until the full checkpoint has completed. Their checkpoints are
 // incremental, so they too would list the files of the source snapshot.
@@ -52,8 +52,10 @@ func (c *Coordinator) adoptedWithoutCheckpoint() bool {
 // yet confirmed that the snapshot exists (I53).
 func (c *Coordinator) sourceAtRisk() bool { return c.adoptedWithoutCheckpoint() && !c.sourceFound }
 
-// firstCheckpointScheduled reports whether a checkpoint will be triggered at c.triggerAt because a
-// new leader has adopted the job before its first checkpoint.
+// firstCheckpointScheduled reports whether the first checkpoint of an adopted job will be triggered
+// at c.triggerAt. If a new leader adopts a job that has only its source snapshot, the leader does
+// not know whether that snapshot still exists. The coordinator therefore takes a checkpoint even if
+// the job has no periodic ones.
 func (c *Coordinator) firstCheckpointScheduled() bool {
 	return c.adoptedWithoutCheckpoint() && len(c.open) == 0 && c.canTrigger()
 }
@@ -74,16 +76,16 @@ func (c *Coordinator) releaseSource(effects []Effect) []Effect {
 	return append(effects, SourceReleased{})
 }
 
-// refersToForeign reports whether m lists or reads an object outside of the job's
-// checkpoint folder.
+// refersToForeign reports whether the checkpoint with metadata m depends on an object outside of
+// the job's checkpoint folder. That may be an object that m lists, or one that a subtask was still
+// reading when it acked (Acked.StillReads).
 func refersToForeign(m *metapb.CheckpointMetadata) bool {
 	return slices.ContainsFunc(m.StillReads, foreign) || listsForeign(m) || ownsForeign(m)
 }
 
-// ownsForeign reports whether an operator in m still needs a file of its own that lies in the
-// folder of another job. Such a file is not keyed state; the operator manages it itself
-// (metapb.OwnedFile). An example is a file with a sink's uncommitted results. Even a full
-// checkpoint does not remove the dependency on such a file.
+// ownsForeign reports whether m lists an operator-managed file (metapb.OwnedFile) that is in the
+// folder of another job. An example is a file with a sink's uncommitted results. Such a file is not
+// keyed state, so even a full checkpoint does not remove the dependency on it.
 func ownsForeign(m *metapb.CheckpointMetadata) bool {
 	return anySubtask(m, func(s *metapb.SubtaskSnapshot) bool {
 		return slices.ContainsFunc(s.Owned, func(f *metapb.OwnedFile) bool { return f.BasePath != "" })

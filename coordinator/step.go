@@ -24,7 +24,7 @@ type Coordinator struct {
 	// They are applied when Adopted arrives; see deferReport.
 	deferred    map[job.Execution]earlyReports
 	assigned    bool // this leader knows the current attempt of every subtask
-	inherited   bool // an earlier leader has deployed at least one current attempt
+	inherited   bool // some member's attempt was deployed by an earlier leader
 	incarnation job.Incarnation
 	stateIDs    []*metapb.StateID
 	nextStateID uint32
@@ -33,28 +33,28 @@ type Coordinator struct {
 	reserved    stream.CheckpointID // highest id that may be used
 	reservation reservation
 
-	// open holds the checkpoints in progress, in id order. Only the first can have left the state
-	// Pending, because checkpoints are stored one at a time.
+	// The field open holds the checkpoints in progress, in id order. All except the first are always
+	// in the state Pending, because checkpoints are stored one at a time.
 	open      []*checkpoint
 	completed []Completed // in id order; recovery uses the newest
 	// subsumed lists the checkpoints that are being removed from the HA store.
 	subsumed       []stream.CheckpointID
 	deferredDelete *Completed // a subsumed checkpoint whose pointer the next CommitPointer deletes, or nil
-	// deferredUntil limits how long the deletion of deferredDelete is deferred. If no CommitPointer
-	// has been emitted by that time, the pointer is deleted in a transaction of its own. The time is
-	// zero if no deletion is deferred.
+	// deferredUntil is the deadline for deleting the pointer of deferredDelete. If no CommitPointer
+	// has been emitted by the deadline, the pointer is deleted in a transaction of its own.
+	// deferredUntil is zero if no deletion is waiting.
 	deferredUntil time.Time
-	// kept is the checkpoint that must not be subsumed, because workers are preloading its files. It
-	// is 0 if there is none. The event Kept sets it.
+	// kept is the id of the checkpoint whose files workers are preloading, or 0 if there is none. That
+	// checkpoint must not be subsumed. The id comes from the event Kept.
 	kept stream.CheckpointID
-	// terminal preserves the _metadata of the terminal checkpoint if that checkpoint is marked as
-	// damaged, which clears its Completed.Metadata. The job may still finish, and then needs the named
-	// results (like Flink's accumulators) that the _metadata contains.
+	// terminal keeps the _metadata of a damaged terminal checkpoint, because the job may still finish.
+	// A finished job reports its named results (like Flink's accumulators), which are stored in that
+	// _metadata. markDamaged sets this field before it clears the checkpoint's Completed.Metadata.
 	terminal *metapb.CheckpointMetadata
 	registry *registry
 	writing  map[stream.CheckpointID]bool // checkpoints whose _metadata is being written
 	failures int                          // consecutive failures, see TolerableFailures
-	requests []request                    // requests whose checkpoint is not triggered yet, in order of arrival
+	requests []request                    // checkpoint requests that wait to be triggered, oldest first
 	// last is the trigger id of the newest request with CheckpointRequested.Last. No checkpoint is
 	// triggered while that request's savepoint is taken or copied; see Coordinator.paused.
 	last      string
@@ -72,43 +72,53 @@ type Coordinator struct {
 	// allSuspended says that it has suspended all checkpoints.
 	periodicSuspended, allSuspended bool
 
-	// The following fields schedule requests against periodic checkpoints; see attempts.go.
+	// The following fields decide how requested and periodic checkpoints take turns; see attempts.go.
 	yield bool // a periodic checkpoint goes before the next request
 	// usual is the duration of the last ordinary checkpoint. It serves as an estimate of the time that
 	// a savepoint needs to write its state (attempts.go). A checkpoint is ordinary if it is of the
 	// kind stream.CheckpointBarrier and does not close a source's phase.
 	usual time.Duration
-	// pausedUntil holds, for savepoints and for full checkpoints, the time before which no new request
-	// of that kind is served. The time is set when a checkpoint of that kind has expired or given way,
-	// so that other checkpoints get their turn.
+	// pausedUntil delays new requests for savepoints and for full checkpoints, so that other
+	// checkpoints get their turn. When a checkpoint of one of these two kinds expires or gives way,
+	// the map gets a time for that kind. A new request of the same kind is not served before that
+	// time.
 	pausedUntil map[stream.BarrierKind]time.Time
 
 	// The following fields track the sources that wait until all earlier records have been processed.
 	// Such a source continues after a checkpoint has closed its phase; see closing.go.
-	phased bool // some member may be waiting for the end of a source's phase
+	phased bool // some member may be waiting for a checkpoint that closes a phase
 	// closed is the checkpoint that has closed a source's phase, or nil. When all subtasks have
 	// committed that checkpoint, the waiting sources are told to continue, and the field is cleared.
 	closed *checkpoint
-	// toPause lists, by plan index, the sources that must pause so that a join can emit its remaining
-	// results. The list is sent in NotifyCompleted.Paused.
+	// toPause has the plan indexes of the sources that must pause because a join downstream has a
+	// backlog of results to emit. The pause lets the join catch up; see closing.go. The list is sent
+	// in NotifyCompleted.Paused.
 	toPause []int
-	closeAt time.Time // earliest time of the next checkpoint that only closes a phase
+	// closeAt is the earliest time at which a checkpoint may be triggered for the sole purpose of
+	// closing a source's phase.
+	closeAt time.Time
 
 	triggerAt time.Time // earliest time of the next periodic or terminal checkpoint
-	// restarted makes the next periodic checkpoint come early (firstTrigger). It is set when subtasks
-	// restart from one of the job's own checkpoints, unless Deployed.Diagnosing is set.
+	// The field restarted is true if the next periodic checkpoint should not wait for a whole
+	// interval; see the method firstTrigger. The field is set when subtasks restart from one of the
+	// job's own checkpoints, unless Deployed.Diagnosing is set.
 	restarted bool
 	abortedAt time.Time // when a checkpoint last failed
-	notifyAt  time.Time // when to repeat the terminal notification; zero = never
-	deleteAt  time.Time // when to retry failed deletions; zero = never
-	timer     time.Time // the time in the last SetTimer
-	restore   restoreState
-	cleanup   cleanupState
+	// notifyAt is when to repeat NotifyCompleted for the terminal checkpoint, or zero if no repetition
+	// is scheduled.
+	notifyAt time.Time
+	deleteAt time.Time // when to retry failed deletions; zero = never
+	timer    time.Time // the time in the last SetTimer
+	restore  restoreState
+	cleanup  cleanupState
 
-	damage []Damage // the damage that RestoreRequested has reported, until RestoreFrom is emitted
+	// damage holds the damage that RestoreRequested events have reported. Before RestoreFrom is
+	// emitted, markDamaged marks the affected checkpoints as unusable and clears this field.
+	damage []Damage
 	// unverified says that the newest checkpoint lists restored files that the subtasks have not read
-	// since the restore (Acked.Unverified). Those files may be damaged, so subsume keeps older
-	// checkpoints. A verification pass does not clear this field.
+	// since the restore (Acked.Unverified). Those files may be damaged, so Coordinator.subsume keeps
+	// older checkpoints to fall back to. The field depends only on the subtasks' acks, so the
+	// coordinator's own verification of the files does not clear it.
 	unverified bool
 
 	verification  verification
@@ -141,9 +151,10 @@ const (
 	cleanedUp
 )
 
-// repeatInterval is the delay before the coordinator repeats one of the following: the notification
-// of the terminal checkpoint, a failed deletion, a failed listing, or the failed first checkpoint
-// of an adopted job (source.go).
+// repeatInterval is the delay before the coordinator repeats the notification of the terminal
+// checkpoint, or retries a failed deletion or listing of files. It is also the delay before a
+// failed checkpoint is retried, if a new leader has adopted the subtasks of a job that has only its
+// source snapshot and no checkpoint yet (source.go).
 const repeatInterval = 10 * time.Second
 
 // unknownOutcomeDelay is the delay before the HA store is asked again after an unknown outcome.
@@ -154,10 +165,11 @@ type member struct {
 	execution job.Execution
 	status    memberStatus
 	role      role
-	committed stream.CheckpointID // highest checkpoint id that it has reported in Committed
-	// restores is the id of the checkpoint from which the execution was told to restore its state. The
-	// field restored gets the same id once the execution is running. By then the execution's sinks
-	// have committed that checkpoint, so CommittedBy counts it as committed.
+	committed stream.CheckpointID // highest checkpoint id that the subtask has reported as committed
+	// The field restores is the id of the checkpoint that the execution was told to restore. The id is
+	// copied to the field restored when the execution reports that it is running. Sinks commit the
+	// restored checkpoint before that report, so CommittedBy uses the field restored in addition to
+	// the field committed.
 	restores, restored stream.CheckpointID
 	phase              PhaseReported // the execution's last report about the phases of its source
 }
@@ -177,7 +189,7 @@ type role uint8
 const (
 	inner  role = iota
 	root        // has no inputs, so barriers are injected here
-	source      // runs a source, which must end before the terminal checkpoint
+	source      // runs a source, but has inputs; ends before the terminal checkpoint
 	rootSource
 )
 
@@ -211,8 +223,8 @@ func (c *Coordinator) Step(now time.Time, event Event, effects []Effect) []Effec
 	if _, first := event.(TookOver); first != (c.phase == PhaseNew) {
 		switch event.(type) {
 		case Stop, JobEnded:
-			// A blue/green upgrade prepares the new job as a standby, and that job may end before its
-			// coordinator gets TookOver.
+			// These two events may arrive before TookOver. In a blue/green upgrade, the new job first waits
+			// as a standby, and it may end before its coordinator gets TookOver.
 		default:
 			panic(fmt.Sprintf("weir: BUG: coordinator gets %T in phase %v", event, c.phase))
 		}
@@ -253,10 +265,11 @@ func (c *Coordinator) Step(now time.Time, event Event, effects []Effect) []Effec
 	case Acked:
 		effects = c.acked(now, e, effects)
 	case Declined:
-		// The suspect files must be recorded before the checkpoint is aborted. Suppose that a rescale has
-		// requested this checkpoint. If files are suspect, the abort queues the request again. If they
-		// were not suspect yet, the abort would refuse the request. The rescale would then restart the
-		// job from the previous checkpoint, whose files may be damaged.
+		// Mark the files as suspect before aborting the checkpoint. The order matters if a rescale has
+		// requested the checkpoint, because the abort queues that request again only if the job may not
+		// be restorable (Coordinator.Unrestorable). In the opposite order, the abort could refuse the
+		// request. The rescale would then restart the job from the previous checkpoint, whose files may
+		// be damaged.
 		effects = c.suspectNamed(now, e.Suspects, effects)
 		if p := c.pendingPart(e.ID, e.Execution); p != nil {
 			effects = c.abort(now, c.find(e.ID), SubtaskRefused, c.name(e.Execution)+": "+e.Reason, effects)
@@ -430,7 +443,8 @@ func (c *Coordinator) announceTimer(effects []Effect) []Effect {
 	return append(effects, SetTimer{at})
 }
 
-// fenced stops the coordinator because another process leads.
+// fenced handles the outcome Fenced, which means that another process has become the leader. It
+// stops the coordinator and emits LeadershipLost.
 func (c *Coordinator) fenced(effects []Effect) []Effect {
 	c.enter(PhaseStopped)
 	return append(effects, LeadershipLost{})

@@ -9,23 +9,23 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// The verification is not the only reader of a checkpoint's files. They are also read when a
-// checkpoint is copied to a savepoint, when runs are merged, when a worker preloads state, when
-// another job uses them, and when a snapshot is queried. If such a read fails, the reader reports
-// the files that it could not read. The report does not prove that the newest checkpoint is
-// damaged. The reader may have read a bad local copy, or a file that the newest checkpoint no
-// longer lists. So the report only makes the files suspect.
+// This file handles suspect files, which may be damaged and must be verified. A file becomes
+// suspect when a reader other than the verification reports that it could not read the file. Such
+// reads happen when a checkpoint is copied to a savepoint, when runs are merged, when a worker
+// preloads state, when another job uses the files, and when a snapshot is queried. The report does
+// not prove that the newest checkpoint is damaged. The reader may have read a bad local copy, or a
+// file that the newest checkpoint no longer lists.
 //
 // The verification reads suspect files before all others, and only its result decides whether they
-// are damaged. Until then the job is protected as if the files were damaged: stops that were
-// already requested are withdrawn, and rescales wait (I53). A stop that is requested later waits
-// for the result, whereas it would be refused if the damage were certain. None of this applies to a
-// stop with drain.
+// are damaged. Until then, the running subtasks may have the only intact state (I53). So rescales
+// wait, and stops without drain that were already requested are withdrawn. A new request for a stop
+// without drain waits for the result. (If the damage were certain, that request would be refused.)
+// A stop with drain is neither withdrawn nor delayed.
 
-// suspectNamed handles a reader's report s, which names the files and runs that the reader could
-// not read. Such a file becomes suspect if the newest checkpoint lists it, unless the file is
-// already known to be damaged. If any file becomes suspect, the stops without drain are withdrawn.
-// The parameter s may be nil.
+// suspectNamed marks files as suspect because another part of the system has failed to read them.
+// The parameter s names the unreadable files and runs, and may be nil. A file becomes suspect only
+// if the newest checkpoint lists it and it is not already known to be damaged. If any file becomes
+// suspect, the stops without drain are withdrawn where that is still possible (see withdrawStops).
 func (c *Coordinator) suspectNamed(now time.Time, s *metapb.Suspects, effects []Effect) []Effect {
 	d := c.newestUsable()
 	if d == nil || !c.verifies() || s == nil {
@@ -35,8 +35,9 @@ func (c *Coordinator) suspectNamed(now time.Time, s *metapb.Suspects, effects []
 	named := storedFiles(d)
 	maps.DeleteFunc(named, func(at string, f *StoredFile) bool {
 		name := path.Base(at)
-		// The report names a file without its folder. The exception is a _metadata, because every
-		// checkpoint of every job has a file of that name. The report names it as JOB/chk-N/_metadata.
+		// Compute the name by which the report s would refer to this file. That is normally the file's
+		// name without its folder. A _metadata is reported as JOB/chk-N/_metadata instead, because every
+		// checkpoint of every job has a file named _metadata.
 		if at == d.metadataObject() {
 			name = path.Join(string(c.identity.JobID), at)
 		}
@@ -75,20 +76,22 @@ func (c *Coordinator) suspect(files map[string]*StoredFile) {
 			v.suspects[at], v.again = true, append(v.again, at)
 		}
 	}
-	v.againAt = time.Time{} // suspects that could not be read are tried again, too
+	v.againAt = time.Time{} // skip the delay before unreadable suspects are tried again
 }
 
-// Suspected reports whether files of the newest checkpoint are suspect and have not been read yet.
+// Suspected reports whether any suspect file of the newest checkpoint has yet to be verified.
 func (c *Coordinator) Suspected() bool { return len(c.verification.suspects) > 0 }
 
-// verifyNow begins a verification of all files of the newest checkpoint, for the request with this
-// trigger id (CheckpointRequested.Verify). The request gets its response when that pass ends.
+// verifyNow serves a client's request for a verification (CheckpointRequested.Verify). It begins a
+// pass over all files of the newest checkpoint. The parameter trigger is the request's trigger id.
+// The request gets its response when the pass ends.
 func (c *Coordinator) verifyNow(now time.Time, trigger string) {
 	c.suspectAll(now)
 	c.verification.asked = append(c.verification.asked, trigger)
 }
 
-// refuseAsked refuses the requests that wait for the end of the pass.
+// refuseAsked refuses the requests in v.asked. These requests have asked for a verification
+// (CheckpointRequested.Verify), and are waiting for the verification pass to end.
 func (v *verification) refuseAsked(reason string, effects []Effect) []Effect {
 	for _, trigger := range v.asked {
 		effects = append(effects, Refused{trigger, reason})

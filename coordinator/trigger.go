@@ -36,15 +36,16 @@ func (c *Coordinator) idsReserved(e IDsReserved, effects []Effect) []Effect {
 	return c.reserve(unknownOutcomeDelay, effects)
 }
 
-// SuspendTriggers sets which checkpoints are suspended: the periodic ones, all of them, or none if
-// both arguments are false. If all are suspended, requests stay queued. The result says whether the
-// setting has changed. A change takes effect with the next Step.
+// SuspendTriggers suspends or resumes the triggering of checkpoints, and reports whether the
+// setting has changed. If the parameter periodic is true, periodic checkpoints are suspended. If
+// the parameter all is true, all checkpoints are suspended, and requests stay queued. A change
+// takes effect with the next Step.
 //
-// The JobMaster suspends checkpoints while it diagnoses a job that keeps failing. To find out
-// whether a record causes the failures, the job may tentatively skip that record. All checkpoints
-// are suspended during such a trial (I54). The JobMaster may also advise the user to delete a key
-// from the newest checkpoint. It then suspends the periodic checkpoints, so that the checkpoint
-// named in the advice remains the newest one.
+// The JobMaster suspends checkpoints in two cases while it diagnoses a job that keeps failing.
+// First, it suspends all checkpoints while the job skips a record as a trial, to find out whether
+// that record causes the failures (I54). Second, it suspends the periodic checkpoints when it
+// advises the user to delete a key from the newest checkpoint. The checkpoint named in the advice
+// then remains the newest one.
 func (c *Coordinator) SuspendTriggers(periodic, all bool) (changed bool) {
 	changed = periodic != c.periodicSuspended || all != c.allSuspended
 	c.periodicSuspended, c.allSuspended = periodic, all
@@ -61,9 +62,9 @@ const restartDelay = 500 * time.Millisecond
 //   - After a restart, the checkpoint does not wait for a whole interval. It may come as early as
 //     restartDelay from now. Sinks have committed nothing since the last checkpoint before the
 //     failure, so their results are overdue.
-//   - A newly started job takes its first checkpoint after a whole interval. If an upgrade has
-//     started the job, the upgrade can be rolled back only until that checkpoint. An earlier
-//     checkpoint would leave too little time for a fault in the new program to show.
+//   - A newly started job takes its first checkpoint after a whole interval. The reason is that an
+//     upgrade can be rolled back only until the new job's first checkpoint. An earlier checkpoint
+//     would leave too little time for a fault in the new program to show.
 //   - A job that was adopted without a checkpoint takes one immediately, because its state may
 //     exist nowhere else (source.go).
 func (c *Coordinator) firstTrigger(now time.Time) time.Time {
@@ -100,9 +101,10 @@ func (c *Coordinator) periodicScheduled() bool {
 }
 
 // triggerDue triggers the next checkpoint, if one is due. A requested checkpoint goes first.
-// Without a request, a checkpoint is due at the end of the interval, when damaged files must be
-// written again, when an adopted job has no checkpoint yet, or when a source waits for the end of a
-// phase.
+//
+// Without a request, a checkpoint is due in four cases. The checkpoint interval has elapsed.
+// Damaged files must be written again. A new leader has adopted a job that has only its source
+// snapshot (source.go). Or a source is waiting for a checkpoint that closes its phase.
 func (c *Coordinator) triggerDue(now time.Time, effects []Effect) []Effect {
 	if !c.canTrigger() {
 		return effects
@@ -128,7 +130,9 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 		id: c.next, kind: kind, state: Pending, triggeredAt: now, requests: slices.Clone(requests),
 		missing: len(c.members),
 	}
-	if closes, released := c.closing(); closes && kind != stream.StopBarrier { // no phase follows a stop
+	// A stop barrier never closes a source's phase, because the job ends before the next phase could
+	// begin.
+	if closes, released := c.closing(); closes && kind != stream.StopBarrier {
 		p.closes, p.released = true, released
 		c.closeAt = now.Add(closingPause)
 	}
@@ -169,13 +173,14 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 // effect lets the checkpoint's barrier pass before the operators' due timers have fired, so that
 // the checkpoint completes sooner.
 //
-// Somebody waits for a checkpoint if it serves a request, or if a request is queued behind it. An
-// upgrade waits for the first checkpoint of the job that it has started, so the first checkpoint of
-// any job that was started from a snapshot counts too.
+// Somebody waits for a checkpoint if the checkpoint serves a request, or if a request is queued
+// behind it. A stop counts only if it has CheckpointRequested.LeaveTimers. The coordinator also
+// assumes that somebody waits for the first checkpoint of any job that was started from a snapshot.
+// Such a job may be the new job of an upgrade, and an upgrade waits for that checkpoint.
 //
-// Some checkpoints must include the results of the due timers, and so never defer them: the
-// terminal checkpoint, a checkpoint that closes a source's phase, and a stop without
-// CheckpointRequested.LeaveTimers.
+// Three kinds of checkpoints never defer timers, because they must include the results of the due
+// timers: the terminal checkpoint, a checkpoint that closes a source's phase, and the checkpoint of
+// a stop without CheckpointRequested.LeaveTimers.
 //
 // A periodic checkpoint that nobody waits for does not defer timers either. Each deferral lets the
 // job read more records while due timers have not fired. If every checkpoint deferred timers, the

@@ -30,39 +30,41 @@ import (
 type verification struct {
 	state   *metapb.Integrity
 	firstAt time.Time // when the job's first pass is due
-	at      time.Time // when verifyDue must run again; zero if only an event can advance the pass
-	ended   bool      // the job had ended before the takeover, so nothing is verified
+	// The field at is the time at which verifyDue must run again. It is zero if the verification is
+	// not waiting for a particular time.
+	at    time.Time
+	ended bool // the job had ended before the takeover, so nothing is verified
 
 	// The following fields are set only during a pass.
 	asked    []string        // trigger ids of the requests that wait for the end of the pass
 	suspects map[string]bool // the files that may be damaged and are read first; see suspect.go
 	// suspectedIn is the id of the checkpoint that was the newest when files were last marked as
-	// suspect. While files are suspect, older checkpoints are not subsumed, because they may be the
-	// only intact ones.
+	// suspect. While any file is suspect, the checkpoints with ids below suspectedIn are not subsumed,
+	// because they may be the only intact ones.
 	suspectedIn uint64
 	// stale is set if a file becomes suspect while it is being read. That read may have missed the
 	// damage, so the file is read again even if it was found intact.
 	stale  bool
 	newest uint64                 // the id of the newest checkpoint
-	files  map[string]*StoredFile // the files of that checkpoint, by path
+	files  map[string]*StoredFile // the files of the newest checkpoint, by path
 	read   map[string]bool        // the files that were found intact
 	// rounds is the number of rounds that the pass has begun. A pass has several rounds, because new
 	// checkpoints add files while it runs. Each round takes the files of the newest checkpoint, leaves
 	// out those that the pass has already read, and reads the rest; see fillQueue.
 	rounds   int
-	target   uint64                 // the checkpoint from which the current round has taken its files
-	ofTarget map[string]*StoredFile // the files of the checkpoint in the field target
+	target   uint64                 // id of the checkpoint whose files the current round reads
+	ofTarget map[string]*StoredFile // all files of the current round's checkpoint (target), by path
 	queue    []string               // the files that this round has yet to read, sorted by path
 	// again lists suspect, damaged and unreadable files. They are read before the files in the field
 	// queue.
 	again      []string
-	reading    string            // the file of the VerifyFile in progress, or ""
+	reading    string            // the path of the file that is being verified, or ""
 	unreadable map[string]string // the error of each file that could not be read
 	againAt    time.Time         // when damaged and unreadable files are next queued for a read
 
 	// repairFrom is the id of the checkpoint that is expected to repair the known damage, or 0 if no
-	// repair is expected. It is the first checkpoint that is triggered after the damage was found. If
-	// that checkpoint leaves the damage unrepaired, repairFrom moves to a later one.
+	// repair is expected. It is the first checkpoint that is triggered after the latest damage was
+	// found. If that checkpoint leaves the damage unrepaired, repairFrom moves to a later one.
 	repairFrom stream.CheckpointID
 	repairs    int // number of checkpoints that have completed without repairing the damage
 	failures   int // number of checkpoints that have failed during the repair
@@ -78,8 +80,8 @@ const (
 	// Each upgrade submits a new job. If the first pass waited for a whole Config.VerifyInterval, a
 	// job that is upgraded daily might never verify the files that it inherits.
 	firstPassAfter = 10 * time.Minute
-	// readAgainAfter is the delay before damaged and unreadable files are read again. Someone may
-	// have put them back from a backup.
+	// readAgainAfter is the delay before damaged and unreadable files are read again. They are read
+	// again because someone may have restored them from a backup in the meantime.
 	readAgainAfter = time.Minute
 	// maxRounds limits the number of rounds in a pass. The first round reads the files of the newest
 	// checkpoint. Each further round reads the files that newer checkpoints have added meanwhile.
@@ -106,13 +108,13 @@ func (c *Coordinator) resumeVerification(now time.Time, e TookOver) {
 		return
 	}
 	if s := v.state; s.BeganAtMs != 0 {
-		// If the persisted pass has found damage, it starts again from the first file. A repair writes
-		// new files, whose paths may sort before NextFile. If the pass continued at NextFile, those files
-		// would wrongly count as read.
+		// Files whose paths sort before NextFile count as read. But a repair writes new files, which
+		// nobody has read and whose paths may also sort before NextFile. So if the persisted pass has
+		// found damage, start the pass again from the first file.
 		if len(s.Damaged) > 0 || len(s.Repaired) > 0 && s.Repaired[0].RepairedAtMs >= s.BeganAtMs {
 			v.begin(time.UnixMilli(s.BeganAtMs))
 		}
-		for path := range storedFiles(&c.completed[n-1]) { // the order does not matter
+		for path := range storedFiles(&c.completed[n-1]) { // map order does not affect the result
 			v.read[path] = path < v.state.NextFile
 		}
 	}
@@ -134,7 +136,8 @@ func (c *Coordinator) readAgainDelay() time.Duration {
 	return min(readAgainAfter, cmp.Or(c.config.VerifyInterval, readAgainAfter))
 }
 
-// verifyDue begins, continues or ends a pass.
+// verifyDue does the verification work that is due. It begins a pass, requests the read of the
+// pass's next file (VerifyFile), or ends the pass.
 func (c *Coordinator) verifyDue(now time.Time, effects []Effect) []Effect {
 	v, s := &c.verification, c.verification.state
 	v.at = time.Time{}
@@ -144,8 +147,9 @@ func (c *Coordinator) verifyDue(now time.Time, effects []Effect) []Effect {
 	switch {
 	case s.BeganAtMs != 0:
 	case len(v.asked) > 0:
-		// Requests with CheckpointRequested.Verify are waiting for the end of a pass. That pass was
-		// discarded when the job fell back to an older checkpoint, so a new pass begins.
+		// No pass is in progress, but some requests still wait for the result of one
+		// (CheckpointRequested.Verify). Their pass was discarded when the job fell back to an older
+		// checkpoint. Begin a new pass for those requests.
 		c.suspectAll(now)
 	case c.config.VerifyInterval == 0:
 		return effects
@@ -199,9 +203,10 @@ func (v *verification) end(now time.Time) {
 	s := v.state
 	s.ProvedAtMs, s.SinceMs, s.BeganAtMs = now.UnixMilli(), s.BeganAtMs, 0
 	s.CheckpointId, s.Files, s.Bytes = v.target, s.FilesRead, s.BytesRead
-	for path := range v.ofTarget { // the order does not matter
-		// The result names a checkpoint only if the pass has read all its files. The pass skips a file of
-		// v.target if a newer checkpoint drops that file before it is read.
+	for path := range v.ofTarget { // the map's iteration order does not affect the result
+		// s.CheckpointId may name the checkpoint v.target only if the pass has read all files of that
+		// checkpoint. The pass may have skipped some, because it does not read a file that the newest
+		// checkpoint no longer lists.
 		if !v.read[path] {
 			s.CheckpointId = 0
 		}
@@ -218,15 +223,15 @@ func (v *verification) fillQueue() {
 	v.rounds++
 }
 
-// takeNext chooses the next file to read, sets v.reading to its path, and reports whether there is
-// such a file. Files in v.again go before those in v.queue. A file that the newest checkpoint no
-// longer lists is skipped.
+// takeNext chooses the next file to read, and sets v.reading to its path. It returns false if no
+// file is left. Suspect, damaged and unreadable files (v.again) are chosen before the remaining
+// files of the round (v.queue). A file that the newest checkpoint no longer lists is skipped.
 func (v *verification) takeNext() bool {
 	for v.reading = ""; v.files[v.reading] == nil; {
 		switch {
 		case len(v.again) > 0:
 			v.reading, v.again = v.again[0], v.again[1:]
-		case len(v.queue) > 0 && v.read[v.queue[0]]: // the file was already read, as a suspect
+		case len(v.queue) > 0 && v.read[v.queue[0]]: // skip a file that was read out of turn
 			v.queue = v.queue[1:]
 		case len(v.queue) > 0:
 			v.reading, v.queue = v.queue[0], v.queue[1:]
@@ -241,18 +246,22 @@ func (v *verification) takeNext() bool {
 	return true
 }
 
-// readAgain queues the damaged and unreadable files for another read. It also schedules a
-// checkpoint to repair the damage in two cases: if a repair is still expected and no checkpoint is
-// in progress, or if a pause in the repairs has ended.
+// readAgain retries the reads and the repair of bad files. It normally queues the damaged and
+// unreadable files for another read. It also schedules a checkpoint to repair the damage, in two
+// cases. In the first case, a repair is still expected, but no checkpoint is in progress. In the
+// second, a pause in the repairs has ended.
 //
-// A pass does not end while any file is damaged or unreadable, so the pass may last very long.
-// Meanwhile, a file that it has found intact may become damaged too. If the pass has no other files
-// left to read, and has lasted for a whole Config.VerifyInterval, readAgain therefore queues
-// nothing and begins a new pass.
+// readAgain begins a new pass instead of queuing the files if the current pass has only those files
+// left, and has lasted for a whole Config.VerifyInterval. A pass does not end while any file is
+// damaged or unreadable. Without a new pass, later damage to the files that were found intact would
+// go unnoticed.
 func (c *Coordinator) readAgain(now time.Time) {
 	v := &c.verification
 	v.againAt = now.Add(c.readAgainDelay())
-	if v.repairFrom != 0 && len(c.open) == 0 { // the last checkpoint has not repaired the files, so take another
+	// A repair is still expected, but no checkpoint is in progress that could do it. Setting
+	// repairFrom to the next checkpoint id makes the coordinator trigger another checkpoint (see
+	// repairDue).
+	if v.repairFrom != 0 && len(c.open) == 0 {
 		v.repairFrom = c.next
 	}
 	if !v.pausedUntil.IsZero() && !now.Before(v.pausedUntil) {

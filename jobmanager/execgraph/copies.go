@@ -11,37 +11,42 @@ import (
 
 // This file manages the job's standby copies. A standby copy is a copy of the state files of one
 // slot, kept on another TaskManager. If the slot's host is lost, its subtasks can restart on that
-// TaskManager without a download. The slot pool chooses the TaskManager for each copy. That
-// TaskManager is called the copy's place. The graph decides when the copy becomes active, which
-// means that a worker on that TaskManager keeps it. The graph also makes sure that the worker runs,
-// and package preload tells the worker to download the files. No region ever waits for a copy, or
-// fails because of one (I63).
+// TaskManager without a download. No region ever waits for a copy, or fails because of one (I63).
+//
+// The slot pool chooses the TaskManager for each copy, which is called the copy's place. A copy is
+// active when a worker at that place is responsible for storing the copy's files. The graph decides
+// when a copy becomes active, and makes sure that the worker runs. Package preload tells the worker
+// to download the files.
 
 const (
 	// copyStartRetry is the delay before the next try, after a worker that should keep standby copies
 	// has failed to start. The delay is long because the cause is likely to last, and nothing waits
 	// for that worker.
 	copyStartRetry = 30 * time.Second
-	// copyReportShare determines how long a takeover waits for TaskManagers to report their standby
-	// copies: the wait is Config.CopiesPause divided by copyReportShare. That is 2 s by default, which
-	// is twice the longest interval at which a TaskManager looks for the leader.
+	// copyReportShare limits how long a new leader waits for TaskManagers to report their standby
+	// copies. The limit is Config.CopiesPause divided by copyReportShare. By default the limit is 2 s,
+	// twice the longest interval at which a TaskManager looks for the leader.
 	copyReportShare = 5
-	// avoidFor is how long new copies avoid a TaskManager that could not keep one.
+	// avoidFor is how long new standby copies avoid a TaskManager that has failed to keep a copy. The
+	// slot pool still chooses such a TaskManager if no other candidate is suitable.
 	avoidFor = 10 * time.Minute
 )
 
 // standbyCopies records on which TaskManager the standby copy of each slot is kept. That
 // TaskManager is called the copy's place. Each slice is indexed by slot.
 type standbyCopies struct {
-	// The field placed has the TaskManager that the slot pool has granted for each copy. While a
-	// request to the pool is pending, it has the TaskManagers that the graph has asked for instead.
+	// The field placed lists, for each standby copy, the TaskManager that the slot pool has granted.
+	// While a request to the pool is pending, the field lists the TaskManagers that the graph has
+	// asked for instead.
 	//
-	// Even a slot without keyed state gets a place, because its subtasks also need a TaskManager on
-	// which to restart if their host is lost.
+	// A slot without keyed state has nothing to copy, but gets a place too. Its subtasks also need a
+	// TaskManager on which to restart if their host is lost.
 	placed  []Slot
 	noSlot  []bool
 	pending bool
-	changed bool // the graph has modified the field placed, and not told the pool yet
+	// The field changed is set if the graph has modified the field placed since its last request to
+	// the slot pool.
+	changed bool
 
 	// The field active has the TaskManagers on which workers actually keep copies. The field graph is
 	// the job graph for which these copies were made. The parallelism of that job graph determines
@@ -50,14 +55,14 @@ type standbyCopies struct {
 	graph  *job.Graph
 
 	pausedUntil  time.Time            // no new copy becomes active before this time
-	idleUntil    time.Time            // no copy downloads anything before this time (see CopiesIdle)
-	retryAt      map[string]time.Time // by TaskManager: when a worker may next be started there
+	idleUntil    time.Time            // all copies pause their downloads until then (see CopiesIdle)
+	retryAt      map[string]time.Time // by TaskManager: the earliest time to replace an ended worker there
 	avoidedSince map[string]time.Time // by TaskManager: when it last failed to keep a copy
 }
 
-// Copies returns the standby copies that the job's workers should keep. The state of the subtasks
-// with index i in p.Graph is copied to p.Slots[i], which is empty if there is no such copy. The
-// caller must not change the slots.
+// Copies returns where the job's workers should keep standby copies. p.Slots[i] names the
+// TaskManager for the copy of slot i, or is empty if that slot has no copy. The copy has the state
+// of the subtasks with index i in the job graph p.Graph. The caller must not change p.Slots.
 func (g *Graph) Copies() (p Plan) { return Plan{Graph: g.copies.graph, Slots: g.copies.active} }
 
 // CopiesIdle reports whether the downloads of all standby copies should pause, because the job is
@@ -91,9 +96,9 @@ func (s *step) addCopies(r *RequestSlots) {
 	c.pending, c.changed = true, false
 }
 
-// copiesGranted records the TaskManagers that the slot pool has granted for the standby copies. It
-// ignores the grant if the graph has modified the field placed since it sent the request, because
-// another request will follow.
+// copiesGranted records the TaskManagers that the slot pool has granted for the standby copies. If
+// the graph has modified standbyCopies.placed since its last request to the pool, the grant is
+// outdated. copiesGranted ignores such a grant, because another request will follow.
 func (s *step) copiesGranted(e SlotsGranted) {
 	c := &s.copies
 	if c.changed {
@@ -118,13 +123,15 @@ func (s *step) relocateCopies(e RelocateCopies) {
 	}
 }
 
-// adoptCopies records that a TaskManager has kept the standby copies of the given slots under an
-// earlier leader. The copies then stay on that TaskManager, and are not downloaded again elsewhere.
-// A report counts only during the pause that follows the takeover (see expectCopies).
+// adoptCopies handles a TaskManager's report that it still has the standby copies of the given
+// slots, which it kept under an earlier leader. The graph leaves these copies on that TaskManager,
+// so that they need not be downloaded again elsewhere. After a takeover, the graph accepts such
+// reports during a pause of Config.CopiesPause (see expectCopies). A report that arrives when no
+// pause is in effect is ignored.
 //
-// If the TaskManager registers after the takeover has ended, the graph stops the worker that has
-// kept the copies, and starts a new one on the same TaskManager. The new worker finds the files in
-// its cache.
+// If the TaskManager registers during the pause but after the takeover has ended, its copies are
+// adopted and its worker is not. The graph stops that worker and starts a new one on the same
+// TaskManager. The new worker finds the files in its cache.
 func (s *step) adoptCopies(taskManager string, slots []int) {
 	c, n := &s.copies, s.graph.KeyedSlots()
 	if !s.cfg.Copies || c.graph != s.graph || !s.now.Before(c.pausedUntil) {
@@ -139,10 +146,11 @@ func (s *step) adoptCopies(taskManager string, slots []int) {
 	}
 }
 
-// awaitsCopyReports reports whether the takeover should wait for more TaskManagers to register.
-// That is so if a host was lost together with the leader, and no TaskManager has reported the
-// standby copies of the lost host's slots yet. Without the wait, the subtasks of those slots would
-// restart on a host that has none of their files. The wait is limited (see copyReportShare).
+// awaitsCopyReports reports whether the takeover should wait for more TaskManagers to register and
+// report their standby copies. The wait matters if a host was lost together with the leader.
+// Without it, the subtasks of that host would restart on a host that has none of their files. The
+// result is true while the TaskManager of some slot with keyed state has not registered, and no
+// other TaskManager has reported a copy of that slot. The wait is limited (see copyReportShare).
 func (s *step) awaitsCopyReports() bool {
 	t := s.takeover
 	if !s.cfg.Copies {
@@ -216,10 +224,14 @@ func (c *standbyCopies) keptBy(taskManager string) bool {
 	return slices.Contains(c.active, Slot{taskManager})
 }
 
-// proposeCopies chooses the TaskManagers that the graph will request for the standby copies of the
-// job graph target. The parameter slots has the slots in which target is going to run. Each copy
-// goes to the TaskManager that already has most of its files, either from an earlier copy or from a
-// subtask that is moving away. A copy never goes to the TaskManager of its own slot.
+// proposeCopies chooses the TaskManagers on which the graph will request standby copies. The
+// parameter target is the job graph that is going to run, and the parameter slots lists the slots
+// in which it will run.
+//
+// For each slot's copy, the graph proposes a TaskManager that already has state of that slot, if
+// there is one. The first choice is the TaskManager that has the most such state in an earlier
+// copy. The second choice is the one that has the most such state from subtasks that are moving
+// away. A slot and its copy are never on the same TaskManager.
 func (g *Graph) proposeCopies(target *job.Graph, slots []Slot, sizes []uint64) {
 	c := &g.copies
 	if !g.cfg.Copies {
@@ -233,8 +245,9 @@ func (g *Graph) proposeCopies(target *job.Graph, slots []Slot, sizes []uint64) {
 	}
 }
 
-// advanceCopies puts the standby copies into effect on the TaskManagers that the slot pool has
-// granted for them. It also starts the workers that are needed to keep these copies.
+// advanceCopies activates the standby copies, which means that it assigns each copy to the worker
+// on the TaskManager that the slot pool has chosen. It also starts that worker if the TaskManager
+// keeps only copies and has no worker yet.
 func (s *step) advanceCopies() {
 	c := &s.copies
 	if !s.cfg.Copies {
@@ -243,16 +256,17 @@ func (s *step) advanceCopies() {
 	if c.changed && !s.change.keepsOldSlots {
 		s.requestSlots()
 	}
-	// A subtask may be about to restart on the TaskManager that has its standby copy, and then needs
-	// that copy until it has been deployed. So the active copies are not changed while a region is
-	// down, or while a rescale, a move or a hand-over is in progress.
+	// Don't change which copies the workers keep while a region is down, or while a rescale, a move or
+	// a hand-over is in progress. At these times a subtask may be about to restart on the TaskManager
+	// that has its standby copy. That copy must stay there until the subtask has been deployed.
 	if !c.pending && !s.Changing() && !s.anyRegionDown() {
 		s.activateCopies()
 	}
 	maps.DeleteFunc(c.retryAt, func(_ string, at time.Time) bool { return !s.now.Before(at) })
 	for _, slot := range c.active {
-		// Start workers only on TaskManagers that keep nothing but copies. On a TaskManager where the job
-		// has a slot, the restart strategy decides when the worker is replaced.
+		// Start a missing worker here only if the job has no slot on the TaskManager, so that the worker
+		// exists only to keep standby copies. If the job has a slot there, the restart strategy decides
+		// when the worker is replaced.
 		tm := slot.TaskManager
 		if tm != "" && s.workers[tm] == nil && c.retryAt[tm].IsZero() && !s.HasSlot(tm) {
 			s.startWorker(tm, 0)
@@ -260,13 +274,13 @@ func (s *step) advanceCopies() {
 	}
 }
 
-// activateCopies lets the workers keep the standby copies on the TaskManagers that the slot pool
-// has granted.
+// activateCopies activates each standby copy on the TaskManager that the slot pool has granted for
+// it. A copy is active when a worker on that TaskManager keeps it.
 //
-// During the pause after a takeover or a failure (see pausedUntil), no new copy is activated, but a
-// copy may be dropped. That happens if the subtasks of a slot have restarted on the TaskManager
-// that keeps the slot's copy. The copy is then useless, because a loss of that TaskManager would
-// destroy both (I63).
+// During the pause after a takeover or a failure (see pausedUntil), no new copy is activated. An
+// active copy is still dropped if the subtasks of its slot have restarted on the TaskManager that
+// keeps the copy. Such a copy is useless, because the loss of that TaskManager would destroy the
+// copy together with the subtasks' state (I63).
 func (s *step) activateCopies() {
 	c := &s.copies
 	next := make([]Slot, s.graph.KeyedSlots())

@@ -17,11 +17,11 @@
 // component of the job graph and consists of whole vertices. Its subtasks exchange records, so they
 // start, fail and restart together, while other regions keep running.
 //
-// Each deployment of a region gets a new incarnation number and a new attempt id. The attempt id
-// (job.Attempt) consists of the leader's epoch and a counter. One run of a subtask is called an
-// attempt, or an execution. It is identified by the subtask, the incarnation number and the attempt
-// id. The reports and checkpoint files of a subtask carry its attempt id, so the messages of a
-// replaced attempt are recognized and ignored.
+// One run of a subtask is called an attempt, or an execution. It is identified by the subtask, an
+// incarnation number and an attempt id. Each deployment of a region gets a new incarnation number
+// and a new attempt id, and all subtasks of the region share both. The attempt id (job.Attempt)
+// consists of the leader's epoch and a counter. The reports and checkpoint files of a subtask carry
+// its attempt id, so the messages of a replaced attempt are recognized and ignored.
 //
 // # Deployment and failover
 //

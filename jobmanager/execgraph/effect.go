@@ -16,13 +16,13 @@ type RequestSlots struct {
 	Number uint64 // increasing request id, echoed in SlotsGranted
 	N      int
 	Have   []string // TaskManager of each slot; "" if the slot is missing
-	// Wanted is the number of slots that the job could use. If it exceeds N, the job receives
-	// another SlotsGranted when more slots become free.
+	// Wanted is the number of slots that the job needs for its desired parallelism. If Wanted exceeds
+	// N, the job receives another SlotsGranted when more slots become free.
 	Wanted int
-	// The field Copies asks the slot pool to place a standby copy for each slot, except for the
-	// additional slots of a rescale. Copies[i] is the TaskManager that the graph prefers for the copy
-	// of slot i, or "" if it has no preference. The field Avoid lists the TaskManagers that have
-	// recently failed to keep a copy.
+	// The field Copies asks the slot pool to choose a TaskManager for the standby copy of each slot.
+	// Copies[i] is the TaskManager that the graph prefers for the copy of slot i, or "" if the graph
+	// has no preference. The additional slots of a rescale get no copies. The field Avoid lists the
+	// TaskManagers that the pool should choose last, because they have recently failed to keep a copy.
 	Copies, Avoid []string
 }
 
@@ -62,14 +62,14 @@ type PersistIncarnation struct {
 	Number   job.Incarnation
 	Attempt  job.Attempt
 	Restarts int
-	Regions  []Region // the deployment of each region, including the new one
+	Regions  []Region // each region's last deployment, counting the one being persisted
 	Slots    []string // TaskManager of each slot
 }
 
-// TakenOver reports that a new leader has decided which regions keep running. It precedes all
-// effects that adopt or restart those regions.
+// TakenOver reports that a new leader has decided which regions keep running. In the same Step,
+// only StopWorker can come before it, for the workers that the job does not keep.
 type TakenOver struct {
-	Adopted, Restarted int      // numbers of subtasks
+	Adopted, Restarted int      // how many subtasks were adopted, and how many are restarted
 	Reasons            []string // why each restarted region was not adopted
 }
 
@@ -137,23 +137,26 @@ type WorkerKilled struct{ Failure Failure }
 // timer.
 type SetTimer struct{ At time.Time }
 
-// RescalePreloads asks the JobMaster to start a preload: while the job keeps running, the workers
-// of its next deployment download the job's state. Graph.Preloading returns the slots of that
-// deployment. The response is Preloaded. The effect is emitted again if one of those slots has to
-// be replaced, or if slots are added. The field Own is true if the graph has begun this change
-// itself, without a Rescale event.
+// RescalePreloads asks the JobMaster to start a preload for a rescale, a move or an upgrade. In a
+// preload, the workers of the job's next deployment download the job's state while the job keeps
+// running. The response is Preloaded.
+//
+// Graph.Preloading returns the slots of the next deployment. The effect is emitted again if one of
+// those slots has to be replaced, or if slots are added.
+//
+// The field Own is true unless a Rescale event has requested the operation.
 type RescalePreloads struct{ Own bool }
 
-// HandOverReady is the response to PrepareHandOver. It recommends a placement for the job that
-// succeeds this one in an upgrade. Slots[i] is the slot in which the successor's subtasks with
-// index i find most of their state. An element is empty if this job has no slot for that index, and
-// Slots is nil if this job recommends no placement.
+// HandOverReady is the response to PrepareHandOver. It recommends slots for the job's successor in
+// an upgrade. Slots[i] is the slot whose TaskManager has most of the state that the successor's
+// subtasks with index i need. Slots[i] is empty if this job has no slot for index i. Slots is nil
+// if there is no recommendation.
 type HandOverReady struct{ Slots []Slot }
 
 // RescaleReady reports that the slots and workers for the new parallelism are ready. The JobMaster
-// then takes a checkpoint, so that few records are processed twice, and sends RescaleNow. Own is
-// true if nobody requested the rescale: the execution graph started it to use free slots or to
-// leave a TaskManager.
+// then takes a checkpoint and sends RescaleNow. The job restarts from that fresh checkpoint, so few
+// records are processed twice. The field Own is true if the execution graph itself has started the
+// rescale, in order to use free slots or to move the job off a TaskManager.
 type RescaleReady struct{ Own bool }
 
 // RescaleFailed reports that the rescale did not get enough slots. The job keeps running with its

@@ -36,9 +36,9 @@ type Registered struct {
 	Copies      []int          // indexes of the slots whose standby copies Worker keeps
 }
 
-// WorkerPortClosed is sent while a new leader takes over the job. It reports that a TaskManager has
-// not registered, and that the last known address of the job's worker on that TaskManager refuses
-// connections. This means that the worker has exited.
+// WorkerPortClosed reports that the job's worker on a TaskManager has exited. It is sent while a
+// new leader takes over the job, if that TaskManager has not registered yet and the worker's last
+// known address refuses connections.
 type WorkerPortClosed struct{ TaskManager string }
 
 // Confirmed is the response to Confirm. It reports that the job's worker on TaskManager knows this
@@ -55,17 +55,17 @@ type Confirmed struct {
 type SlotsGranted struct {
 	Number       uint64 // the Number of the RequestSlots that this responds to
 	TaskManagers []string
-	// Free is the total number of slots that the job could have, including those granted.
+	// The field Free is the total number of slots that the job could have. It counts both the slots
+	// that the job has been granted and the slots that are still available to the job.
 	Free int
 	// The field Leave lists the TaskManagers that the job should move away from. Such a TaskManager is
 	// being drained (emptied of all jobs), or is blocked (excluded after failures). The field Room is
 	// the number of free slots on the other TaskManagers.
 	Leave []string
 	Room  int
-	// LeaveBy has deadlines for the TaskManagers in Leave. The job may keep running on such a
-	// TaskManager until the deadline. Meanwhile the hosts to which the job will move download the
-	// job's state (the preload). If a TaskManager has no entry, the job leaves that TaskManager
-	// without a preload.
+	// LeaveBy gives, for TaskManagers in Leave, the time by which the job must have left each of them.
+	// Until that time the job may keep running there, so that its new hosts can download its state
+	// before the move (the preload). The job leaves a TaskManager that has no entry without a preload.
 	LeaveBy map[string]time.Time
 	// Copies and NoSlot are indexed by slot. Copies[i] is the TaskManager that should keep the standby
 	// copy of slot i, or "" if there is none. NoSlot[i] is true if that TaskManager has no free slot,
@@ -74,7 +74,8 @@ type SlotsGranted struct {
 	NoSlot []bool
 }
 
-// RelocateCopies reports that a TaskManager can't keep the standby copies of these slots.
+// RelocateCopies asks the graph to find other TaskManagers for the standby copies of the given
+// slots, because the named TaskManager can't keep these copies.
 type RelocateCopies struct {
 	TaskManager string
 	Slots       []int
@@ -92,7 +93,8 @@ type TaskManagerLost struct {
 // TaskManagerLost follows.
 type TaskManagerMissing struct{ TaskManager string }
 
-// WorkerStarted reports that a worker has built the program and is ready for Deploy.
+// WorkerStarted reports that a worker is ready for Deploy. The worker has constructed the job's
+// plan from the user's program, and has reported its addresses.
 type WorkerStarted struct{ Worker }
 
 // WorkerExited reports that a worker process has exited or could not be started.
@@ -101,16 +103,17 @@ type WorkerExited struct {
 	ID          uint64
 	Reason      string
 	UserError   bool // the program is at fault
-	Stalled     bool // the worker's start has made no progress within the deadline
+	Stalled     bool // the worker was starting, and made no progress within the deadline
 	// Unresponsive is set if the worker was killed because it has not answered pings.
 	Unresponsive bool
 	Excused      bool // the restart strategy must not count this exit (Failure.Excused)
 	// Stuck lists the subtasks that ignored their cancellation. It is set only if the worker was
 	// killed because of them.
 	Stuck []job.SubtaskID
-	// If the user's program has caused the exit, the field Kind says how. The field Records lists the
-	// input records that may have caused the exit. The graph uses neither field. They are for package
-	// diagnosis, which looks for the record at which a job keeps failing (see diagnosis.WorkerEnded).
+	// Kind and Records are for package diagnosis, which looks for the record at which a job keeps
+	// failing (see diagnosis.WorkerEnded). The graph uses neither field. Kind is set if the user's
+	// program has caused the exit, and tells whether the program has hung, run out of memory, or ended
+	// the process. Records lists the input records that may have caused the exit.
 	Kind    metapb.FailedRecord_Kind
 	Records []*metapb.FailedRecord
 }
@@ -144,7 +147,7 @@ type Status struct {
 	Detail      string
 	UID         string // uid of the operator that failed, if known
 	Peer        uint64 // id of the worker to which a data connection has failed, or 0
-	PeerSilent  bool   // the worker named by Peer has not responded within the deadline
+	PeerSilent  bool   // the connection to Peer timed out; it was not closed or refused
 	Fatal       bool   // restarting will not help
 	Excused     bool   // the restart strategy must not count this failure (Failure.Excused)
 	Note        string // what is known about the record that caused the failure
@@ -156,8 +159,8 @@ type Status struct {
 // CancelJob reports that a client has cancelled the job.
 type CancelJob struct{}
 
-// FailRegions fails over all regions for a cause outside the subtasks, such as too many failed
-// checkpoints.
+// FailRegions causes a failover of all regions. It reports a failure that no subtask has caused,
+// such as too many failed checkpoints.
 type FailRegions struct {
 	Reason  string
 	Excused bool // the restart strategy must not count this failure (Failure.Excused)
@@ -168,29 +171,30 @@ type FailRegions struct {
 // the restart strategy forgets old failures after enough progress (see endRun).
 type CheckpointCompleted struct{ NextDue time.Time }
 
-// RestartNow restarts the region with the index Region, because the cause of its failures was
-// removed, for example by skipping a record. The event also ends the back-off of all regions, and
-// makes the restart strategy forget the failures so far.
+// RestartNow restarts a region after the cause of its failures has been removed, for example by
+// skipping a record. The field Region is the region's index. The event also ends the back-off of
+// all regions, and makes the restart strategy forget all earlier failures.
 type RestartNow struct {
 	Region int
 	Reason string
 }
 
 // ResultPersisted reports that the job's terminal state is persisted (I6), so slots and workers can
-// be released. The field State is FINISHED if the job has completed its final checkpoint. Otherwise
-// the field repeats JobTerminal.State, which is FAILED or CANCELED.
+// be released. The field State is that terminal state. It is FINISHED if the job has completed its
+// final checkpoint. Otherwise it is FAILED or CANCELED, as the effect JobTerminal has requested.
 type ResultPersisted struct{ State JobState }
 
 // Rescale changes the job's parallelism. The field Graph is the job graph with the new parallelism.
 // It must have the same plan of operators (job.Graph.Plan) as the current job graph.
 //
-// The graph first prepares slots and workers, and responds with RescaleReady or RescaleFailed. It
-// skips that preparation if no region is deployed, or if the job has the requested parallelism
-// already. The only response is then Rescaled.
+// The execution graph first prepares slots and workers, and responds with RescaleReady or
+// RescaleFailed. If no region is deployed, or if the job already has the requested parallelism,
+// nothing is prepared and the only response is Rescaled. With the field Fewer, the response is also
+// Rescaled if the available slots allow only the present parallelism.
 type Rescale struct {
 	Graph *job.Graph
-	// Fewer, if true, lets the job run with fewer slots than Graph needs. The job scales up when
-	// more slots become free.
+	// The field Fewer lets the rescale succeed with a lower parallelism if the job can't get all slots
+	// that the field Graph needs. The job then scales up when more slots become free.
 	Fewer bool
 	// Deadline is the time by which the rescale should be complete. If it is zero, the job is rescaled
 	// without preloading its state.
@@ -202,11 +206,13 @@ type Rescale struct {
 // these downloads.
 type Preloaded struct{}
 
-// PrepareHandOver prepares an upgrade, in which the job hands its state over to a successor job.
-// While the job keeps running, it acquires the slots that the successor needs, and the workers in
-// those slots preload the state. The field Graph is the job graph of the current program, but with
-// the successor's parallelism. The response is HandOverReady. The job keeps these slots until it
-// ends, or until AbandonChange.
+// PrepareHandOver prepares an upgrade, in which the current job hands its state over to a successor
+// job. The current job keeps running, and acquires the slots that the successor needs. The workers
+// in those slots preload the state. The current job holds the slots until the job ends, or until
+// AbandonChange arrives. It also releases them if it has to restart or to move. The response is
+// HandOverReady.
+//
+// The field Graph is the job graph of the current program, but with the successor's parallelism.
 type PrepareHandOver struct {
 	Graph    *job.Graph
 	Deadline time.Time // when the hand-over should be complete; zero means no preload
@@ -218,8 +224,8 @@ type PrepareHandOver struct {
 type ShortenHandOver struct{ Deadline time.Time }
 
 // AbandonChange cancels the preparation of an upgrade or of a rescale. If the field HandOver is
-// set, it cancels the hand-over that PrepareHandOver has begun. Otherwise it cancels the rescale in
-// progress. A rescale can't be cancelled any more once RescaleReady has been emitted.
+// set, it cancels the hand-over that PrepareHandOver has begun. Otherwise it cancels the rescale or
+// move in progress. A rescale can't be cancelled any more once RescaleReady has been emitted.
 type AbandonChange struct{ HandOver bool }
 
 // RescaleNow is the response to RescaleReady. The job stops and restarts from its newest

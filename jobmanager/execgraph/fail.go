@@ -52,8 +52,9 @@ func (s *step) stopRegion(r *region, reason string) {
 	}
 	s.dropFromConfirmation(func(x Execution) bool { return slices.Contains(r.vertices, x.Subtask.Vertex) })
 	s.emit(AttemptsLost{lost, reason})
-	// Send the cancellations to the TaskManagers on which the attempts run. The job's slots may
-	// have moved to other TaskManagers since the attempts were deployed.
+	// Send each cancellation to the TaskManager on which the attempt runs, and not to the TaskManager
+	// of the subtask's current slot. The two differ if the job's slots have moved since the attempt
+	// was deployed.
 	for _, tm := range slices.Sorted(maps.Keys(cancel)) {
 		s.emit(cancel[tm])
 	}
@@ -63,15 +64,15 @@ func (s *step) stopRegion(r *region, reason string) {
 	s.maybeStopped(r)
 }
 
-// endRun is called when a region stops, which ends the period in which all subtasks of the job were
-// running. It tells the restart strategy for how long the job has made progress, so that the
-// strategy can forget old failures.
+// endRun tells the restart strategy for how long the job has made progress, so that the strategy
+// can forget old failures. It is called when a region stops, because that ends the period in which
+// all subtasks of the job were running.
 //
-// A job that completes no checkpoint always restarts from the same state, and may fail at the same
-// record again. The replay up to that record may take long. If the replay counted as progress, the
-// strategy would forget the earlier failures after every restart. So running time counts as
-// progress only if the job has completed a checkpoint since its restart, and only until the next
-// checkpoint is overdue.
+// That period counts as progress only if a checkpoint has completed in it, and only up to the time
+// when the next checkpoint was due. Running time alone proves nothing. A job that completes no
+// checkpoint always restarts from the same state, and may fail at the same record again after a
+// long replay. If the replay counted as progress, the strategy would forget the earlier failures
+// after every restart.
 func (s *step) endRun() {
 	if !s.checkpointDue.IsZero() {
 		s.cfg.Restart.Ran(&s.history, min(s.now.Sub(s.runningSince), s.checkpointDue.Sub(s.runningSince)))
@@ -136,10 +137,11 @@ func (s *step) maybeStopped(r *region) {
 // counted separately, a single fault could use up all restarts of a job (I59).
 const incidentWindow = time.Second
 
-// linkWindow is like incidentWindow, for a failed data connection. Another failed connection or a
-// lost process counts as the same failure if it happens within linkWindow and involves the same
-// TaskManager. This window is longer because each region has its own connections, whose deadlines
-// expire at different times.
+// linkWindow is the time within which a failed data connection and a related failure count as one
+// failure for the restart strategy. A related failure is another failed connection, or a lost
+// process, that involves the TaskManager at either end of the connection. linkWindow is longer than
+// incidentWindow because each region has its own connections, whose deadlines expire at different
+// times.
 const linkWindow = 10 * time.Second
 
 // scheduleRestart sets the end of the back-off for a region that has stopped. It fails the job if
@@ -189,10 +191,12 @@ func (s *step) restartNow(e RestartNow) {
 // worker belongs to a standby job, keeps standby copies, or was started for a rescale.
 const idleWorkerRestartDelay = time.Second
 
-// nextRestart returns the delay that the restart strategy sets for the next restart, or false if
-// the job must fail. The strategy does not apply to the standby job of a blue/green upgrade: such a
-// job has not run any subtasks yet, so it simply replaces a lost worker. Nor does the strategy
-// apply to an excused or a repeated failure (see Failure).
+// nextRestart returns the delay before the failed region r restarts. ok is false if the job must
+// fail instead. Normally the restart strategy decides, but there are two exceptions.
+//
+// The standby job of a blue/green upgrade has not run any subtasks yet, so it only replaces its
+// lost worker, after a fixed delay. A failure that does not count against the strategy
+// (Failure.Excused, Failure.Repeated) gets no delay.
 func (s *step) nextRestart(r *region) (delay time.Duration, ok bool) {
 	if s.standbyJob {
 		return idleWorkerRestartDelay, true
@@ -218,9 +222,11 @@ func (s *step) joinsIncident(r *region) bool {
 		(endsAt(r.cause, in.cause, in.lost) || endsAt(in.cause, r.cause, r.lost)) && apart < linkWindow
 }
 
-// endsAt reports whether link is a failed data connection that the failure other can explain. That
-// is so if other is a lost process (the parameter lost) or a failed connection too, and both
-// failures involve the same TaskManager.
+// endsAt reports whether the failure of a data connection can be explained by another failure at
+// one end of that connection. The result is false unless the parameter link is a failed data
+// connection. The parameter other must be a lost process or another failed connection. The
+// parameter lost says whether other is a lost process. Both failures must involve the same
+// TaskManager. Either of them may have happened first.
 func endsAt(link, other Failure, lost bool) bool {
 	if link.Peer == "" || other.Peer == "" && !lost {
 		return false

@@ -47,12 +47,13 @@ var jobStateNames = [...]string{
 // String returns Flink's name for the state.
 func (s JobState) String() string { return jobStateNames[s] }
 
-// Terminal reports whether the state is never left (I6).
+// Terminal reports whether s is a final state. A job never leaves such a state (I6).
 func (s JobState) Terminal() bool { return s >= Finished }
 
 // jobTransitions lists the legal transitions of a job.
 var jobTransitions = map[JobState][]JobState{
-	// A job goes directly to a terminal state if a new leader finds its result persisted.
+	// A job goes directly to a terminal state if a new leader finds that an earlier leader has already
+	// persisted the job's result.
 	Created:     {Starting, Failing, Cancelling, Finished, Failed, Canceled},
 	Reconciling: {Running, Restarting, Finished, Failed, Canceled},
 	Starting:    {Running, Failing, Cancelling, Finished},
@@ -132,9 +133,12 @@ type Worker struct {
 	Host        string
 	Machine     string // identifies the host; workers on one host connect over unix sockets
 	PID         uint32
-	HostPID     uint32 // pid of the TaskManager
+	HostPID     uint32 // pid of the worker's TaskManager; PID is the worker's own pid
 	Protocol    uint32 // protocol version of the worker; 0 if unknown
-	Replays     bool   // the worker and its TaskManager can identify and skip poison records
+	// Replays is true if the worker and its TaskManager support the replay with which package
+	// diagnosis finds a poison record, that is, a record that makes the job fail. They can then
+	// identify such a record and skip it.
+	Replays bool
 }
 
 // regionPhase is the lifecycle phase of a region.
@@ -183,8 +187,9 @@ type region struct {
 	vertices     []job.VertexID
 	phase        regionPhase
 	backoffUntil time.Time
-	// knownRunning is used while the region is deploying. The first knownRunning executions of the
-	// region are known to run, so maybeRunning resumes its scan after them.
+	// knownRunning counts the executions, from the region's first one on, that maybeRunning has
+	// already found running or finished. The next call of maybeRunning resumes the scan after them.
+	// The field is used only while the region is deploying.
 	knownRunning int
 	live         int // number of live attempts
 	attempts     int // number of deployments, including those by earlier leaders
@@ -196,7 +201,7 @@ type region struct {
 	// reset to zero once these workers have been told to stop.
 	stopDeadline time.Time
 	lost         bool    // the current failure involves a lost process
-	planned      bool    // the region was stopped on purpose (such as a rescale), not by failure
+	planned      bool    // stopped on purpose, for example for a rescale, and not by a failure
 	fatal        bool    // restarting will not help
 	cause        Failure // the current failure
 	// failedIn is the value of Graph.steps when the region failed. Regions that fail in the same call
@@ -255,7 +260,7 @@ type incident struct {
 type Failure struct {
 	Time    time.Time
 	Seen    time.Time      // last heartbeat of the lost TaskManager; zero if unknown
-	Subtask *job.SubtaskID // nil unless a single subtask failed
+	Subtask *job.SubtaskID // the subtask that failed; nil if the failure is not of one subtask
 	UID     string         // uid of the operator that failed, if known
 	// TaskManager is where the failure happened, or "" if the failure concerns no particular
 	// TaskManager. If TaskManager is set and Subtask is nil, the job's worker there was lost, with any
@@ -263,20 +268,23 @@ type Failure struct {
 	TaskManager string
 	Host        string // host of the TaskManager
 	Cause       string // a description in one line
-	Detail      string // stack trace, or one line for each of several causes
+	Detail      string // further lines after Cause: a stack trace, or a list of causes
 	Note        string // what package diagnosis knows about the record that caused the failure
 	Peer        string // if a data connection has failed: the TaskManager at its other end
-	// Local is set if the fault may be limited to one process: a data connection has failed, or a
-	// worker has not started or not responded. Another TaskManager on the same host may then still
-	// work.
+	// Local is set if the fault may lie in one process and not in the whole host, so that other
+	// TaskManagers on that host may still work. That is the case if a data connection has failed, or
+	// if a worker has failed to start or to respond.
 	Local bool
 	// Stalled is set if a data connection, or the start of a worker, has made no progress within its
 	// deadline.
 	Stalled bool
 	// Excused is set if the failure must not count against the restart strategy. For example, package
 	// diagnosis excuses failures while it replays the input to find the record at which the job keeps
-	// failing. After an excused failure the region restarts immediately, unless the failure joins an
-	// incident that already has a back-off (see joinsIncident).
+	// failing.
+	//
+	// An excused failure causes no back-off, so its region normally restarts immediately. The region
+	// waits only if the failure is grouped with an earlier failure that has a back-off. Such a group
+	// is called an incident (see joinsIncident).
 	Excused bool
 	// Repeated is set by the graph if Config.SameFault says that the previous failure had the same
 	// cause. Like an excused failure, a repeated one does not count against the restart strategy, and
@@ -296,9 +304,9 @@ type Config struct {
 	// restart strategy does not count the second failure.
 	SameFault func(previous, next Failure) bool
 	// StateAtRisk, if set, reports whether the running subtasks may hold state that no restorable
-	// checkpoint contains. While it returns true, the graph does not stop running subtasks for a move
-	// or a rescale without a checkpoint (I53). The caller must send a Tick when the risk has ended, so
-	// that a postponed move continues.
+	// checkpoint contains. While it returns true, neither a move nor a rescale stops running subtasks
+	// unless a checkpoint has been taken first (I53). The caller must send a Tick when the risk has
+	// ended, so that a postponed move continues.
 	StateAtRisk func() bool
 	// StateBytes, if set, returns the size of the keyed state of each vertex. The graph uses the sizes
 	// to place subtasks where most of their state is.
@@ -314,8 +322,8 @@ type Config struct {
 	// ConfirmTimeout is how long workers have to confirm that they know this leader. The default is
 	// 5 s.
 	ConfirmTimeout time.Duration
-	// CancelGrace is how long cancelled subtasks have to return before their worker is killed. The
-	// default is 2 s.
+	// CancelGrace is the time within which cancelled subtasks must end. If they are still running
+	// after that time, their worker is killed. The default is 2 s.
 	CancelGrace time.Duration
 	// SlotWait is how long the job waits for all its slots before it starts with fewer. The default
 	// is job.SlotWait.
@@ -378,22 +386,24 @@ type Graph struct {
 	roundSince        time.Time
 	roundRegions      []*region
 	slotsMissingSince time.Time // zero if no slot is missing
-	slotsReported     bool      // the lack of slots has been reported as a failure
+	slotsReported     bool      // a slot shortage was reported as a failure; prevents a second report
 	// slotsUnconfirmed keeps regions from being deployed after a takeover. The new leader's slot pool
 	// may have given some of the job's previous slots to another job, so the job requests these slots
 	// again. The field is cleared when the pool has responded.
 	slotsUnconfirmed bool
 	requests         uint64 // number of RequestSlots emitted
-	// currentRequest is the Number of the RequestSlots whose responses are accepted, or 0.
+	// currentRequest is the Number of the latest RequestSlots. Responses to all other requests are
+	// ignored. The field is 0 if there has been no request yet, or if the latest request is out of
+	// date, for example because a slot has been lost.
 	currentRequest    uint64
-	restores          uint64               // number of RestoreSnapshots emitted
-	free              int                  // slots that the job could have in total (SlotsGranted.Free)
+	restores          uint64               // number of RestoreSnapshot effects emitted
+	free              int                  // slots granted to the job or available to it (SlotsGranted.Free)
 	leave             []string             // TaskManagers to move away from (SlotsGranted.Leave)
 	leaveBy           map[string]time.Time // by TaskManager: when the job must have left it (SlotsGranted.LeaveBy)
 	startDuration     time.Duration
 	room              int       // free slots to which the job could move (SlotsGranted.Room)
 	steps             uint64    // number of calls of Step
-	incident          incident  // the latest incident
+	incident          incident  // the latest failure, as the restart strategy counts failures
 	terminalRequested bool      // JobTerminal was emitted, and the result is being persisted
 	timer             time.Time // time for which the last SetTimer has requested a Tick
 }
@@ -404,10 +414,12 @@ type Start struct {
 	Incarnation job.Incarnation // highest persisted incarnation
 	Attempt     uint32          // highest persisted attempt number
 	Restarts    int
-	Standby     bool // the job is the standby job of an upgrade, and has not been promoted
-	// Deployed is the job graph of the last deployment, or nil if the job was never deployed. If
-	// Deployed is not nil, the job is RECONCILING until the TaskManagers have reported their
-	// executions.
+	// Standby is set if the job is the new job of a blue/green upgrade, and has not yet been told to
+	// deploy its regions (see Promote).
+	Standby bool
+	// Deployed is the job graph of the job's most recent deployment, or nil if the job was never
+	// deployed. A job that was deployed before begins in the state RECONCILING, and stays in it until
+	// the TaskManagers have reported their executions.
 	Deployed       *job.Graph
 	Regions        []Region  // the last deployment of each region; Region.Subtasks is not set
 	Slots          []string  // TaskManager of each slot of Deployed; "" or absent if unknown
@@ -433,12 +445,15 @@ func New(cfg Config, s Start) *Graph {
 	return g
 }
 
-// Continue makes the job's incarnation and attempt numbers start above the given incarnation. The
-// caller passes the incarnation that wrote the snapshot from which the job starts. File names
-// contain these numbers, so the numbers must not be reused. Call Continue before sending Schedule.
+// Continue keeps a job that starts from a snapshot from reusing file names, which contain
+// incarnation and attempt numbers. The parameter after is the incarnation that wrote the snapshot.
+// The job's new incarnation numbers and attempt numbers will both be greater than that value. Call
+// Continue before sending Schedule.
 func (g *Graph) Continue(after job.Incarnation) {
 	g.incarnation = max(g.incarnation, after)
-	g.attempt = max(g.attempt, uint32(after)) // attempts and incarnations increase together
+	// Each deployment increments both the incarnation number and the attempt number, so the given
+	// incarnation also serves as the lower bound for attempt numbers.
+	g.attempt = max(g.attempt, uint32(after))
 }
 
 // setGraph switches to jg. It resets all executions, and truncates or extends the slots to the
@@ -486,8 +501,9 @@ func (g *Graph) FewerSlotsAt() time.Time {
 	return g.slotsMissingSince.Add(g.cfg.SlotWait)
 }
 
-// StandbyReady reports whether the job is the standby of a blue/green upgrade, has all its slots,
-// and has a ready worker for each slot.
+// StandbyReady reports whether the job is the new job of a blue/green upgrade and is ready to be
+// promoted (see Promote). The job is ready when it has all its slots, and each slot has a ready
+// worker.
 func (g *Graph) StandbyReady() bool {
 	return g.standbyJob && g.state == Starting && !slices.ContainsFunc(g.slots, g.lacksWorker)
 }
@@ -551,10 +567,10 @@ type Location struct {
 
 // Locations returns the worker of each subtask. The result is sent to the workers with a Deploy.
 //
-// It is computed from the slots and not from the current attempts, so it also includes the subtasks
-// that do not run at present. A worker needs those because it divides its memory among all subtasks
-// that it may run. Also, the workers of earlier releases refuse a Deploy that locates only a part
-// of a region.
+// The result also includes the subtasks that do not run at present, and is therefore computed from
+// the slots and not from the current attempts. There are two reasons to include these subtasks.
+// First, a worker divides its memory among all subtasks that it may run. Second, a worker of an
+// earlier release refuses a Deploy that gives locations for only some subtasks of a region.
 func (g *Graph) Locations() (all []Location) {
 	index := map[string]int{}
 	for _, id := range g.graph.Subtasks() {
@@ -587,7 +603,7 @@ func (g *Graph) Slots() map[string]int {
 // Region describes the last deployment of a failover region.
 type Region struct {
 	Subtasks    []job.SubtaskID
-	Incarnation job.Incarnation // 0 if the region was not deployed at this parallelism
+	Incarnation job.Incarnation // 0 if not yet deployed at the job's current parallelism
 	Attempt     job.Attempt
 	Attempts    int       // number of deployments, including this one
 	Since       time.Time // time of the deployment; zero if unknown

@@ -56,18 +56,20 @@ func (s *step) workerExited(e WorkerExited) {
 }
 
 // workerGone removes the dead worker w and fails the regions that ran in it. Other regions keep
-// running (I32). seen is the time of the last heartbeat, or zero if it is unknown.
+// running (I32). If w was lost together with its TaskManager, the parameter seen is the time of
+// that TaskManager's last heartbeat. It is zero if no such time is known.
 func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 	delete(s.workers, w.TaskManager)
 	s.delayCopyWorker(w)
 	var hit []*region
 	var gone []job.SubtaskID
 	for _, r := range s.regions {
-		// An idle region fails too if it was waiting for this worker. Otherwise the restart strategy
-		// would never count the failures of a worker that can't start.
+		// Fail an idle region that was waiting for this worker, so that the restart strategy counts the
+		// failures of a worker that can't start.
 		//
-		// The exception is a worker that was killed because subtasks of another region were stuck. The
-		// idle region is not at fault then, and waits for the next worker (I32).
+		// Do not fail the region if the worker was killed because subtasks of another region ignored
+		// their cancellation (exit.Stuck). The idle region is not at fault then, and waits for the next
+		// worker (I32).
 		touched := r.phase == regionIdle && len(exit.Stuck) == 0 && s.active() && s.hasSlotOn(r, w.TaskManager)
 		// A region without live attempts has no execution to fail. Skipping its scan saves time when
 		// thousands of workers exit one by one.
@@ -96,18 +98,18 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 	if len(gone) == 1 {
 		f.Subtask = &gone[0]
 	}
-	// Subtasks in other workers often fail with a broken connection before the exit of this worker is
-	// reported. Their region is then already stopping, and names the broken connection as its cause.
-	// The real cause is the loss of the worker, so it replaces that cause.
+	// Record the loss of this worker as the root cause for regions that are already stopping because
+	// of a broken connection. Subtasks in other workers often fail with a broken connection before the
+	// exit of this worker is reported.
 	//
-	// That does not hold for a worker that was killed for ignoring a cancellation, because its exit
-	// came after the region's failure.
+	// If the worker was killed for ignoring a cancellation, the regions keep their recorded causes,
+	// because they had failed before the worker exited.
 	var noticed []*region
 	for _, r := range hit {
 		if r.phase == regionStopping && r.cause.Peer != "" && len(exit.Stuck) == 0 {
 			noticed = append(noticed, r)
-			// Clients identify a failure by its time, so the root cause takes the time of the failure that
-			// was noticed first.
+			// The worker's loss (f) replaces the failure that was noticed first, but keeps that failure's
+			// timestamp, because clients identify a failure by its timestamp.
 			if r.cause.Time.Before(f.Time) {
 				f.Time = r.cause.Time
 			}
@@ -122,8 +124,9 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 	}
 }
 
-// rootCause combines two failures: the root cause, and the failure that was noticed first. It
-// returns the root cause, with the earlier failure and its consequences in Others.
+// rootCause combines a failure that was noticed first (the parameter first) with its root cause
+// (the parameter root). It returns a copy of root whose field Others lists the first failure,
+// followed by that failure's own Others. The list is cut off after maxOtherFailures entries.
 func rootCause(root, first Failure) Failure {
 	others := first.Others
 	first.Others = nil
@@ -189,10 +192,11 @@ func (s *step) taskManagerMissing(e TaskManagerMissing) {
 	s.emit(AttemptsLost{away, "the connection to TaskManager " + e.TaskManager + " broke"})
 }
 
-// registered handles a TaskManager that connects while no takeover is in progress. Messages in
-// either direction may have been lost with its previous connection. The executions that the graph
-// expects on the TaskManager keep running only if all of them are reported and are RUNNING.
-// Otherwise the job's worker there is stopped, and its exit fails the regions that ran in it (I2).
+// registered handles the event Registered when no takeover is in progress. It decides whether the
+// job keeps its worker on the TaskManager that has connected. Messages to or from that TaskManager
+// may have been lost with the previous connection. The worker therefore keeps running only if every
+// execution that the graph expects there is reported and is RUNNING. Otherwise the worker is
+// stopped, and the worker's exit fails the regions that ran in it (I2).
 func (s *step) registered(e Registered) {
 	for _, x := range e.Exited {
 		s.workerExited(x)

@@ -48,16 +48,17 @@ func (s *step) maybeMove() bool {
 	if n == 0 || n > s.room || s.missingSlots() || !s.allRunning() {
 		return n > 0
 	}
-	// The timeout -1 means no limit, because the move has no deadline of its own. Only the deadlines
-	// of the TaskManagers that the job must leave apply (see preloadDeadline).
+	// A move has no deadline of its own, so it passes the timeout -1, which means no limit. The
+	// preload is limited only by the deadlines for leaving the TaskManagers (see preloadDeadline).
 	s.beginChange(rescaling{target: s.graph, own: true, deadline: job.PreloadDeadline(s.now, -1)}, n)
 	return true
 }
 
-// moveNow moves the job off the TaskManagers that it should leave, without a checkpoint. It acts
-// only if some region is not running, because the job then can't complete a checkpoint. All regions
-// share the job's slots, so the running regions are stopped first. If that could lose state, the
-// move is postponed (I53). The result is true if deployments must wait for the move.
+// moveNow moves the job off drained or blocked TaskManagers without taking a checkpoint first. It
+// handles the case in which some region is not running, so that the job can't complete a
+// checkpoint. All regions share the job's slots, so moveNow first stops any regions that still run.
+// If stopping them could lose state, the move is postponed (I53). The result is true if deployments
+// must wait for the move.
 func (s *step) moveNow() bool {
 	if s.change.phase != rescaleNone && s.change.phase != rescaleDeploying || s.now.Before(s.awaitsStartUntil()) {
 		return false
@@ -78,9 +79,10 @@ func (s *step) moveNow() bool {
 	return true
 }
 
-// replaceSpares replaces those additional slots of a rescale that are on TaskManagers which the job
-// must leave. That happens, for example, when a TaskManager is blocked because the job's worker has
-// failed to start there.
+// replaceSpares requests a replacement for each spare slot that is on a TaskManager that the job
+// must leave. For example, the job must leave a TaskManager that is blocked because the job's
+// worker has failed to start there. Spare slots are the additional slots of a rescale, a move or a
+// hand-over. Nothing is replaced unless other TaskManagers have room for all the replacements.
 func (s *step) replaceSpares() {
 	c := &s.change
 	leaving := s.toLeave(c.spare)

@@ -10,7 +10,8 @@ import (
 
 // This file decides which slot each subtask gets after a change of parallelism or a move.
 
-// affinity says how much keyed state the subtasks with one index would find on one TaskManager.
+// affinity measures how well a TaskManager suits the subtasks with a given index. The field weight
+// is proportional to the amount of their keyed state that is already on that TaskManager.
 type affinity struct {
 	index       int
 	taskManager string
@@ -25,19 +26,19 @@ func (g *Graph) stateBytes() []uint64 {
 	return g.cfg.StateBytes()
 }
 
-// affinities computes how much of their state the subtasks of the job graph target would find on
-// each TaskManager. The parameter now says where the state is at present, and the parameter sizes
-// has the size of each vertex's state.
+// affinities computes how much state the subtasks of a new job graph would already find on each
+// TaskManager. The parameter target is that job graph. The parameter now is the current placement
+// of the state, and the parameter sizes has the size of each vertex's state.
 //
-// Subtask i of every vertex runs in slot i, so the amounts of all subtasks with the same index are
-// added up. Each vertex is weighted by the size of its state. In the result, the largest amounts
-// come first.
+// The result has one amount for each pair of a subtask index and a TaskManager that have state in
+// common, the largest amount first. An amount is a sum over all vertices, because subtask i of
+// every vertex runs in slot i. In that sum, each vertex is weighted by the size of its state.
 func affinities(now Plan, target *job.Graph, sizes []uint64) []affinity {
 	if now.Graph == nil {
 		return nil
 	}
 	var all []affinity
-	known := map[affinity]int{} // maps a subtask index and a TaskManager to a position in the slice all
+	known := map[affinity]int{} // index into all, for each pair of subtask index and TaskManager
 	for v, size := range sizes {
 		before, after := now.Graph.Vertices[v].Parallelism, target.Vertices[v].Parallelism
 		for i, j := 0, 0; size > 0 && i < before && j < after; {
@@ -61,16 +62,16 @@ func affinities(now Plan, target *job.Graph, sizes []uint64) []affinity {
 	return all
 }
 
-// arrange assigns a slot to each subtask index of the job graph target. It chooses among the job's
-// current slots and those in the parameter spare, which were requested in addition for a rescale or
-// a move. Element i of the result is the slot for index i, or the zero Slot if there are too few
-// slots. Any slots that are left over follow at the end.
+// arrange assigns a slot to each subtask index of target, the job graph to be deployed. It chooses
+// among the job's current slots and the slots in the parameter spare. The spare slots are
+// additional ones that were requested for a rescale or a move. Element i of the result is the slot
+// for index i, or the zero Slot if there are too few slots. Any slots that are left over follow at
+// the end.
 //
-// The first choice for an index is the TaskManager that has most of the state of the subtasks with
-// that index, because this keeps the download small. The second choice is a TaskManager that has a
-// standby copy of that state. The third is the current slot of the index, and the last is any
-// remaining slot. A TaskManager that the job should leave is used only if the others have too few
-// slots.
+// To keep downloads small, the first choice for an index is the TaskManager that has the most state
+// of the subtasks with that index. The second choice is a TaskManager that has a standby copy of
+// that state. The third is the current slot of the index, and the last is any remaining slot. A
+// TaskManager that the job should leave is used only if the others have too few slots.
 func (g *Graph) arrange(target *job.Graph, spare []Slot, sizes []uint64) []Slot {
 	have, n := slices.Concat(g.slots, spare), target.Slots()
 	leaves := func(slot Slot) bool { return slices.Contains(g.leave, slot.TaskManager) }
@@ -115,8 +116,9 @@ func (g *Graph) arrange(target *job.Graph, spare []Slot, sizes []uint64) []Slot 
 	return order
 }
 
-// switchTo replaces the job graph with the parameter target, and assigns a slot to each subtask
-// index. All regions must be idle or in back-off.
+// switchTo makes target the current job graph, and assigns a slot to each subtask index. The method
+// arrange chooses those slots, and gets the parameters spare and sizes. All regions must be idle or
+// in back-off.
 func (g *Graph) switchTo(target *job.Graph, spare []Slot, sizes []uint64) {
 	slots := g.arrange(target, spare, sizes)
 	g.proposeCopies(target, slots, sizes)

@@ -13,15 +13,16 @@ import (
 // preload decides what the workers download, and when they have downloaded enough.
 
 const (
-	// maxSpareLosses limits how often a preload is interrupted. A rescale or a move preloads state in
-	// additional (spare) slots. The preload is interrupted whenever one of these slots, or its worker,
-	// is lost. After maxSpareLosses interruptions the job gives up the preload. The job then moves
-	// first, and downloads its state afterwards.
+	// maxSpareLosses limits how often a preload may be interrupted. A rescale or a move preloads state
+	// in spare slots, which the job holds in addition to its current ones. Each loss of a spare slot,
+	// or of its worker, interrupts the preload. After maxSpareLosses interruptions, the rescale or
+	// move continues without a preload, and the subtasks download their state after they have been
+	// deployed.
 	maxSpareLosses = 3
-	// maxStartWait limits how long the graph waits for a job to start before it moves the job again. A
-	// job may still be starting after a rescale or a move when one of its TaskManagers is drained. The
-	// job must then move once more. Only a running job can preload its state for that move, so a short
-	// wait for the start is worthwhile.
+	// maxStartWait limits how long the graph postpones a move so that the job can finish starting. A
+	// job may still be starting after a rescale or an earlier move when one of its TaskManagers is
+	// drained. The job must then move away from that TaskManager. Only a running job can preload its
+	// state for a move, so a short wait is worthwhile.
 	maxStartWait = 5 * time.Second
 )
 
@@ -57,13 +58,15 @@ func (g *Graph) Changing() bool { return g.change.phase != rescaleNone && !g.sta
 // an upgrade (see PrepareHandOver).
 func (g *Graph) HandsOver() bool { return g.Changing() && g.change.handOver }
 
-// Moving reports whether the job has got all slots for a rescale, a move or a hand-over, and has
-// not been deployed in them yet.
+// Moving reports whether the job is about to change its slots in a rescale, a move or a hand-over
+// (an upgrade). The result is true from the time when all slots for the change have been granted
+// until the deployment in those slots begins.
 func (g *Graph) Moving() bool {
 	return g.Changing() && g.change.phase != rescaleDeploying && !slices.Contains(g.change.spare, Slot{})
 }
 
-// StartDuration returns the time from the last deployment of a region until all its subtasks ran.
+// StartDuration returns how long the most recent start of a region took. A start lasts from the
+// region's deployment until all its subtasks are running.
 func (g *Graph) StartDuration() time.Duration { return g.startDuration }
 
 // planSlots computes the slot in which each subtask will run after the rescale, move or upgrade
@@ -75,12 +78,14 @@ func (s *step) planSlots() {
 }
 
 // preloadDeadline returns the time by which the rescale, move or upgrade in progress must be
-// complete. A zero result allows no preload.
+// complete. A zero result means that no preload is allowed.
 //
-// The result is the operation's own deadline, unless the job must leave a TaskManager earlier
-// (SlotsGranted.LeaveBy). Such a TaskManager counts only if it has to wait for this operation:
-// either the operation frees a slot there, or the job could move away afterwards because other
-// TaskManagers have room.
+// The result is normally the operation's own deadline. However, the job may have to leave a
+// TaskManager by an earlier time (SlotsGranted.LeaveBy). That earlier time is the result if the
+// operation delays the job's departure from that TaskManager. This is so in two cases. In the
+// first, the operation itself frees a slot on that TaskManager. In the second, the job keeps its
+// slots there, but other TaskManagers have room, so the job could move once the operation has
+// ended.
 func (g *Graph) preloadDeadline() time.Time {
 	deadline := g.change.deadline
 	if len(g.leave) == 0 {
@@ -116,13 +121,15 @@ func (s *step) beginPreload() {
 // deadline has not passed.
 func (s *step) mayPreload() bool { return s.allRunning() && s.now.Before(s.preloadDeadline()) }
 
-// supervisePreload checks whether the preload can continue. The preload ends early if the job can't
-// wait any longer. If a slot must be replaced or added, the preload is interrupted until that slot
-// and its worker are ready. A move that is no longer needed is abandoned.
+// supervisePreload checks whether the preload for a rescale, a move or an upgrade can continue. The
+// preload ends early if the job can't wait any longer. If a slot must be replaced or added, the
+// preload is interrupted until that slot and its worker are ready. A move that is no longer needed
+// is abandoned.
 //
-// One of the additional slots may be on a TaskManager that the job must leave, while no other
-// TaskManager has room. A rescale that a Rescale event has requested then continues without the
-// rest of the preload. Any other operation is abandoned.
+// A spare slot must be replaced if it is on a TaskManager that the job must leave. If no other
+// TaskManager has room for the replacement, the outcome depends on the operation. A rescale that a
+// Rescale event has requested ends its preload early and proceeds. A move, the hand-over for an
+// upgrade, or a rescale that the graph has begun itself is abandoned.
 func (s *step) supervisePreload() {
 	c := &s.change
 	s.planSlots()
@@ -140,7 +147,7 @@ func (s *step) supervisePreload() {
 		c.spareLosses++
 		c.phase, c.since = rescalePreparing, s.now
 		s.prepareRescale()
-	case c.own && missing > 0 && missing <= s.room: // a further TaskManager is being drained
+	case c.own && missing > 0 && missing <= s.room: // the job must leave one more TaskManager
 		c.spare = append(c.spare, make([]Slot, missing)...)
 		c.phase, c.since = rescalePreparing, s.now
 		s.requestSlots()
@@ -180,13 +187,13 @@ func (s *step) abandonChange() {
 	s.releaseWorkers()
 }
 
-// awaitsStartUntil returns the time until which the graph postpones a move, so that the job can
-// finish starting. A job may still be starting after a rescale or a move when one of its
-// TaskManagers is drained. The job must then move once more, and only a running job can preload its
-// state for that move.
+// awaitsStartUntil returns the time until which the graph postpones the next move, so that the job
+// can finish starting. The wait applies if a TaskManager of the job is drained while the job is
+// still starting after a rescale or an earlier move. The wait is useful because only a running job
+// can preload its state for the next move.
 //
-// The result is zero if the job is not in that situation, or can't preload. It is also zero if a
-// TaskManager's deadline leaves no time for a preload.
+// The result is zero if the wait does not apply, or if the job can't preload. It is also zero if
+// the deadline for leaving a TaskManager allows no time for a preload.
 func (s *step) awaitsStartUntil() time.Time {
 	if !s.cfg.CanPreload || s.change.phase != rescaleDeploying || len(s.leave) == 0 {
 		return time.Time{}
@@ -220,9 +227,8 @@ func (s *step) prepareHandOver(e PrepareHandOver) {
 	}
 }
 
-// superviseHandOver is called while the job holds slots for its successor in an upgrade. If the job
-// has to restart or to move in that time, the job may need those slots itself. superviseHandOver
-// then releases them.
+// superviseHandOver releases the slots that the job holds for its successor in an upgrade, if the
+// job has to restart or to move. The job may then need those slots itself.
 func (s *step) superviseHandOver() {
 	if !s.allRunning() || len(s.toLeave(s.slots)) > s.change.leaving {
 		s.abandonChange()

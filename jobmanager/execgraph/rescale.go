@@ -19,11 +19,12 @@ import (
 //	  └── deploying ◀──────────────── all regions are down: the graph is replaced ───────────── stopping
 //	      (all RUNNING: Rescaled)
 //
-// To keep the downtime short, the job keeps running while slots and workers are prepared, while the
-// workers preload their state (preload.go), and until the JobMaster has taken a checkpoint. A move
-// to other TaskManagers has the same phases. A hand-over prepares slots for the job's successor in
-// an upgrade, and begins with the same phases too. After the preload, a hand-over enters
-// rescaleReserved. In that phase the job holds the slots for its successor.
+// To keep the downtime short, the job keeps running during the first steps of a rescale. In these
+// steps, slots and workers are prepared, the workers preload their state (preload.go), and the
+// JobMaster takes a checkpoint. A move to other TaskManagers has the same phases as a rescale. A
+// hand-over is the preparation of slots for the job's successor in an upgrade. It has the same
+// phases up to the preload, and then enters rescaleReserved. In that phase the job holds the slots
+// for its successor.
 type rescalePhase uint8
 
 const (
@@ -48,11 +49,18 @@ func (p rescalePhase) String() string { return rescalePhaseNames[p] }
 type rescaling struct {
 	phase  rescalePhase
 	target *job.Graph
-	before *job.Graph // the previous Graph.wanted, restored if the rescale fails
-	own    bool       // not requested by a Rescale event; also true for a hand-over
-	fewer  bool       // accept fewer slots than the target needs
-	since  time.Time  // when the preparation began; in rescaleDeploying, when that phase began
-	spare  []Slot     // slots requested in addition to the current ones
+	// The field before is the job graph at the parallelism that was desired when the change began
+	// (Graph.wanted). If the change is abandoned, Graph.wanted is reset to this value.
+	before *job.Graph
+	// The field own is true for every change that no Rescale event has requested. Such a change is
+	// either a hand-over, or a rescale or move that the graph has begun itself.
+	own   bool
+	fewer bool // the job may run with fewer slots if it can't get all (Rescale.Fewer)
+	// since is the time at which the preparation of the change began. It is reset whenever the
+	// preparation begins again, for example to replace a spare slot. In the phase rescaleDeploying, it
+	// is the time at which that phase began.
+	since time.Time
+	spare []Slot // slots requested in addition to the current ones
 	// retryAt delays the next try after a worker has failed to start during the preparation. It is the
 	// earliest time at which another worker may be started in a spare slot. It is zero if no worker
 	// has failed.
@@ -61,17 +69,20 @@ type rescaling struct {
 	// parallelism.
 	keepsOldSlots bool
 
-	// sizes has the size of each vertex's state (Config.StateBytes) at the time when the change began.
-	// The sizes determine in which slot each subtask is placed. If they were updated, a subtask could
-	// be assigned to another slot while its state is already being downloaded.
+	// sizes has the size of each vertex's state (Config.StateBytes), which determines in which slot
+	// each subtask is placed. The sizes are read once, when the change begins. If they were updated
+	// later, a subtask could be assigned to another slot while its state is already being downloaded.
 	sizes       []uint64
-	slots       []Slot    // during the preload: the slots in which the target will run
+	slots       []Slot    // the slots in which the new job graph will run; set for the preload
 	deadline    time.Time // when the change should be complete; zero means no preload
 	spareLosses int       // how often a spare slot or its worker was lost during the preload
-	handOver    bool      // the target is for the job's successor, so this job never deploys it
-	// leaving is the number of the job's slots that were on drained or blocked TaskManagers when the
-	// phase rescaleReserved began. If that number grows, the job needs the reserved slots for its own
-	// move, and superviseHandOver abandons the hand-over.
+	// handOver is true if the change prepares slots for the job's successor in an upgrade. This job
+	// then never deploys the job graph in the field target.
+	handOver bool
+	// leaving is used to detect that the job has to move while it holds slots for its successor. It is
+	// the number of the job's own slots that were on drained or blocked TaskManagers when the phase
+	// rescaleReserved began. If the number of such slots later exceeds leaving, the job needs the
+	// successor's slots for its own move, and superviseHandOver abandons the hand-over.
 	leaving int
 }
 
@@ -80,7 +91,8 @@ func (c rescaling) interruptible() bool {
 	return c.phase == rescalePreparing || c.phase == rescalePreloading || c.phase == rescaleReserved
 }
 
-// beginChange begins to prepare the change c, and requests the given number of spare slots.
+// beginChange begins to prepare c, which is a rescale, a move or a hand-over. The parameter spare
+// is the number of slots to request in addition to the job's current ones.
 func (s *step) beginChange(c rescaling, spare int) {
 	c.phase, c.since, c.before, c.sizes = rescalePreparing, s.now, s.wanted, s.stateBytes()
 	if s.change = c; !c.own {
@@ -164,9 +176,9 @@ func (s *step) advanceRescale() {
 func (s *step) prepareRescale() {
 	c := &s.change
 	if c.handOver && (!s.allRunning() || !c.retryAt.IsZero() || !s.now.Before(c.deadline)) {
-		// The slots for the new job of an upgrade can't be prepared in advance: a region is not running,
-		// a worker has failed to start, or the deadline has passed. The new job will request its own
-		// slots and workers when it starts.
+		// Give up preparing slots for the new job of an upgrade, because a region is not running, a
+		// worker has failed to start, or the deadline has passed. The new job will request its own slots
+		// and workers when it starts.
 		s.abandonChange()
 		return
 	}
@@ -179,7 +191,7 @@ func (s *step) prepareRescale() {
 			s.rescaleFailed(fmt.Sprintf("%d slots are needed and the cluster has %d for the job; "+
 				"start TaskManagers, or ask for less", c.target.Slots(), s.free))
 			return
-		case s.missingSlots(): // replacing lost slots has priority
+		case s.missingSlots(): // replacing the job's lost slots has priority over the rescale
 			s.rescaleFailed("a TaskManager was lost while slots were being prepared")
 			return
 		}
@@ -201,9 +213,10 @@ func (s *step) prepareRescale() {
 	}
 }
 
-// useAvailableSlots lowers the target of the rescale to fit the available slots. It leaves the
-// desired parallelism unchanged, so the job scales up when more slots become free. It returns false
-// if the job cannot run in the available slots.
+// useAvailableSlots lowers the parallelism that the current rescale aims for (s.change.target), so
+// that the job fits into the available slots. The job still remembers the parallelism that was
+// requested (s.wanted), so it scales up when more slots become free. useAvailableSlots returns
+// false if the job cannot run in the available slots.
 func (s *step) useAvailableSlots() bool {
 	c := &s.change
 	g := s.limitedGraph(max(len(s.slots), s.free))
@@ -219,7 +232,7 @@ func (s *step) useAvailableSlots() bool {
 	granted := slices.DeleteFunc(c.spare, func(sl Slot) bool { return sl == Slot{} })
 	c.target, c.since, c.spare = g, s.now, make([]Slot, max(0, g.Slots()-len(s.slots)))
 	copy(c.spare, granted)
-	s.requestSlots() // supersede the request for more slots
+	s.requestSlots() // replace the earlier request, which asked for too many slots
 	return true
 }
 
@@ -259,8 +272,9 @@ func (s *step) stopForRescale() { s.stopPlanned(s.change.reason(s.graph)) }
 func (s *step) stopPlanned(reason string) {
 	if s.round == roundPersisting {
 		for _, r := range s.roundRegions {
-			// The deployment of this region is abandoned. If it was a restart, snapshotReady has already
-			// counted it. Marking the region as planned keeps its next deployment from being counted again.
+			// Avoid counting one restart twice. If the abandoned deployment of this region was a restart,
+			// snapshotReady has already added it to s.restarts. With r.planned set, the region's next
+			// deployment does not count as a restart.
 			r.planned = true
 		}
 	}
@@ -293,18 +307,20 @@ func (s *step) replaceGraph() {
 	if s.slotsMissingSince = (time.Time{}); s.missingSlots() {
 		s.slotsMissingSince = s.now
 	}
-	// releaseOldSlots normally runs after the deployment. But it also sends the job's next request for
-	// slots, and the deployment needs that request if slots are missing or unconfirmed. So in these
-	// cases it runs now.
+	// If slots are missing or unconfirmed, the new job graph can't be deployed until the job has
+	// requested slots again. releaseOldSlots sends that request, so it is called now. In all other
+	// cases it is called only after the deployment.
 	if s.missingSlots() || s.slotsUnconfirmed {
 		s.releaseOldSlots()
 	}
 }
 
-// releaseOldSlots releases the slots and workers that the job needed only before the rescale. It is
-// normally called only after the new graph is deployed, because a drained TaskManager is stopped as
-// soon as no job has slots on it. If the slots were released earlier, the persisted deployment
-// could still refer to the stopped TaskManager, and a new leader would count that as a failure.
+// releaseOldSlots releases the slots and workers that the job needed only before the rescale.
+//
+// It is normally called only after the new job graph has been deployed. Until then, the persisted
+// deployment may still refer to the old slots. If those slots were released earlier, a drained
+// TaskManager could be stopped, which happens as soon as no job has slots on it. A new leader would
+// then miss that TaskManager, and would count its absence as a failure.
 func (s *step) releaseOldSlots() {
 	if s.change.keepsOldSlots {
 		s.change.keepsOldSlots = false
@@ -358,8 +374,9 @@ func (g *Graph) fits(n int) bool {
 	})
 }
 
-// limitedGraph returns the desired graph with its parallelism capped at n. It returns nil if the
-// program sets a higher parallelism for an operator.
+// limitedGraph returns the desired job graph with the parallelism of each vertex capped at n. A
+// parallelism that the user's program sets explicitly must not be lowered, so the result is nil if
+// such a parallelism exceeds n. The result is also nil if n is 0.
 func (s *step) limitedGraph(n int) *job.Graph {
 	if !s.fits(n) {
 		return nil

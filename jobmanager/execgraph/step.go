@@ -74,7 +74,9 @@ func (g *Graph) Step(now time.Time, e Event, effects []Effect) []Effect {
 	case FailRegions:
 		s.failRegions(slices.Clone(g.regions), Failure{Time: now, Cause: e.Reason, Excused: e.Excused}, false)
 	case CheckpointCompleted:
-		if !g.runningSince.IsZero() { // a checkpoint may complete after its subtasks have failed
+		// Ignore the checkpoint unless all subtasks are running. A checkpoint may complete after its
+		// subtasks have failed.
+		if !g.runningSince.IsZero() {
 			g.checkpointDue = e.NextDue
 		}
 		return s.effects
@@ -100,7 +102,9 @@ func (g *Graph) Step(now time.Time, e Event, effects []Effect) []Effect {
 		}
 	case RescaleNow:
 		s.rescaleNow()
-	case Tick, CheckpointsRead, WorkerPortClosed: // the last two matter only during a takeover
+	case Tick, CheckpointsRead, WorkerPortClosed:
+		// A Tick needs only the call of advance below. CheckpointsRead and WorkerPortClosed matter only
+		// during a takeover, and reconcile handles them then.
 	default:
 		panic(fmt.Sprintf("weir: BUG: execgraph event %T", e))
 	}
@@ -144,7 +148,8 @@ func (s *step) schedule() {
 // another job. So if a region must restart after the takeover (see slotsUnconfirmed), the first
 // response also overwrites every slot in which no subtask is running.
 func (s *step) slotsGranted(e SlotsGranted) {
-	// The response to an earlier request may name slots on a TaskManager that has been lost since.
+	// Ignore the response to an earlier request, because it may name slots on a TaskManager that has
+	// been lost since.
 	if e.Number != s.currentRequest {
 		return
 	}
@@ -229,7 +234,8 @@ func (s *step) ensureWorkers() (ready bool) {
 	return ready
 }
 
-// waitsForWorkers reports whether all workers have been started and some are not ready.
+// waitsForWorkers reports whether the TaskManager of each of the job's slots has a worker, and at
+// least one of these workers is not ready yet.
 func (s *step) waitsForWorkers() bool {
 	waits := false
 	for _, sl := range s.slots {
@@ -250,8 +256,8 @@ func (s *step) startWorker(tm string, slots int) {
 
 // ---- deployment rounds ----
 
-// advance makes all transitions that the current state and time allow. If an idle region has its
-// slots and workers, it starts a deployment round.
+// advance makes all state transitions that are possible now. If an idle region has its slots and
+// workers, advance begins to deploy that region.
 func (s *step) advance() {
 	s.advanceConfirmation()
 	for _, r := range s.regions {
@@ -293,14 +299,16 @@ func (s *step) advance() {
 }
 
 // hasRun reports whether the job was ever deployed. If it was, its program and parallelism are
-// known to work. Missing slots, or a worker that fails to start, are then treated as a temporary
-// problem of the hosts, and do not fail the job.
+// known to work. The job then keeps waiting for missing slots. A worker that fails to start is then
+// left to the restart strategy, even if the program is at fault (WorkerExited.UserError).
 func (s *step) hasRun() bool {
 	return s.resumed || slices.ContainsFunc(s.regions, func(r *region) bool { return r.deployed })
 }
 
-// advanceSlots requests missing slots. After SlotWait it lowers the parallelism to fit the free
-// slots, and after SlotTimeout it fails a job that has never run.
+// advanceSlots requests the slots that the job lacks. If slots have been missing for
+// Config.SlotWait, it tries to lower the parallelism to fit the available slots. If slots have been
+// missing for Config.SlotTimeout and the job has never run, it fails the job. A job that has run
+// before keeps waiting.
 func (s *step) advanceSlots() {
 	if !s.missingSlots() {
 		s.slotsMissingSince, s.slotsReported = time.Time{}, false
@@ -323,7 +331,7 @@ func (s *step) advanceSlots() {
 			s.failJob(f)
 			return
 		}
-		s.slotsReported = true // report it once and keep waiting
+		s.slotsReported = true // report the lack of slots only once, and keep waiting
 		s.emit(RegionFailed{Failure: f})
 	}
 	if waited >= s.cfg.SlotWait {
@@ -355,14 +363,16 @@ func (s *step) maybeShrink() {
 		return
 	}
 	s.switchTo(g, nil, s.stateBytes())
-	s.requestSlots() // supersede the earlier request, even if no slot is missing now
+	// The earlier RequestSlots asked for more slots than the job now needs. Replace that request, even
+	// if no slot is missing now.
+	s.requestSlots()
 	s.releaseWorkers()
 }
 
 // snapshotReady performs the second step of a region's deployment, after the snapshot to restore
 // has been chosen. It assigns the next incarnation and attempt numbers, and asks for the deployment
-// to be persisted. If the deployment is abandoned later, the write to the HA store may still be
-// applied. The numbers are therefore never used again.
+// to be persisted. These numbers are never used again, even if the deployment is abandoned, because
+// the HA store may still apply the write that contains them.
 func (s *step) snapshotReady(e SnapshotReady) {
 	if s.round != roundRestoring || e.Number != s.restores {
 		return
@@ -505,7 +515,8 @@ func (s *step) applyStatus(e Status) bool {
 	return r.phase != before
 }
 
-// maxOtherFailures limits Failure.Others, because failures are persisted.
+// maxOtherFailures is the maximum length of Failure.Others. A Failure is persisted, so it must stay
+// small.
 const maxOtherFailures = 4
 
 func (s *step) failureOf(x *Execution, e Status, cause string) Failure {

@@ -24,12 +24,15 @@ import (
 type takeover struct {
 	deadline time.Time
 	// checkpointsRead is set once the leader has read the job's checkpoints. The takeover can't end
-	// earlier, because a restart needs a checkpoint, and because FINISHED subtasks are adopted only if
-	// the newest checkpoint is the job's final one.
+	// before that, for two reasons. A region that restarts needs a checkpoint to restore. And the
+	// graph must know whether the newest checkpoint is the job's final one, because only then may it
+	// adopt FINISHED subtasks.
 	checkpointsRead bool
 	terminal        bool     // the newest checkpoint is the job's final one
 	regions         []Region // the persisted deployment of each region
-	slots           []string // TaskManager of each slot; "" or absent if unknown
+	// slots has the TaskManager of each slot. If a slot's TaskManager is unknown, its element is "",
+	// or the slice is too short to have that element.
+	slots []string
 
 	expected   map[string]int           // number of persisted executions on each of the job's TaskManagers
 	registered map[string]*registration // by TaskManager
@@ -44,7 +47,8 @@ type takeover struct {
 	copiesBy time.Time
 }
 
-// registration is the latest Registered event of a TaskManager, updated by later events.
+// registration holds what one TaskManager has reported during the takeover. It is filled from the
+// TaskManager's latest Registered event, and is updated by later Status and WorkerExited events.
 type registration struct {
 	worker     *Worker // nil if the job has no worker there
 	executions map[job.SubtaskID]Status
@@ -84,8 +88,8 @@ func (t *takeover) taskManagerOf(id job.SubtaskID) string {
 	return ""
 }
 
-// persistedExecution returns the execution of a subtask in the persisted deployment. Its
-// incarnation is 0 if there is none.
+// persistedExecution returns the execution that the persisted deployment has for the subtask id. If
+// that deployment has no execution for the subtask, the result's Incarnation is 0.
 func (s *step) persistedExecution(id job.SubtaskID) job.Execution {
 	if int(id.Vertex) >= len(s.graph.Vertices) || id.Index >= s.graph.Vertices[id.Vertex].Parallelism {
 		return job.Execution{}
@@ -127,7 +131,9 @@ func (s *step) reconcile(e Event) bool {
 		if r := t.registered[e.TaskManager]; r != nil && r.worker != nil {
 			s.emit(StopWorker{TaskManager: e.TaskManager, ID: r.worker.ID, Reason: e.Reason})
 		}
-	case TaskManagerMissing: // the TaskManager may register again before the deadline
+	case TaskManagerMissing:
+		// Forget the TaskManager's report. The TaskManager may still register again, and send a new
+		// report, before Start.ReportDeadline.
 		delete(t.registered, e.TaskManager)
 	case TaskManagerLost:
 		delete(t.registered, e.TaskManager)
@@ -162,9 +168,11 @@ func (s *step) checkReport(taskManager string) {
 	}
 }
 
-// maybeFinishTakeover finishes the takeover if no further report from a TaskManager is needed. As
-// long as all reports match the persisted deployment, it examines the subtasks only after the last
-// report has arrived. That saves time when thousands of TaskManagers register one by one.
+// maybeFinishTakeover finishes the takeover if no further report from a TaskManager is needed.
+//
+// Examining all subtasks after each report would be slow when thousands of TaskManagers register
+// one by one. The subtasks are therefore not examined until the last report has arrived, a report
+// differs from the persisted deployment, or the deadline has passed.
 func (s *step) maybeFinishTakeover() {
 	t := s.takeover
 	over := !s.now.Before(t.deadline)
@@ -201,13 +209,12 @@ type regionOutcome struct {
 	fatal      bool     // restarting will not help
 }
 
-// evaluateRegion decides from the reports so far whether a region can be adopted. The second result
-// (open) is true if the decision is not final: the region cannot be adopted now, but a later report
-// may change that.
+// evaluateRegion decides from the reports so far whether a region can be adopted. The result open
+// is true if the region cannot be adopted now, but a later report may change that.
 //
-// A restart counts as a failure of the job only if a subtask has failed or a process is gone. If
-// the old leader merely died in the middle of a deployment or a cancellation, the restart strategy
-// does not apply.
+// A region that is not adopted must restart. That restart counts as a failure of the job only if a
+// subtask has failed or a process is gone. If the old leader merely died in the middle of a
+// deployment or a cancellation, the restart strategy does not apply.
 func (s *step) evaluateRegion(r Region) (f regionOutcome, open bool) {
 	if r.Incarnation == 0 {
 		return regionOutcome{reason: "it was not deployed when the leader was lost"}, false
@@ -228,7 +235,8 @@ func (s *step) evaluateRegion(r Region) (f regionOutcome, open bool) {
 		case reason == "":
 			f.executions = append(f.executions, s.takeover.toExecution(*x))
 		case f.reason == "" || failure && !failed:
-			// Prefer a failure as the reason: other deviations may be its consequences.
+			// Record why the region can't be adopted. The first failure takes precedence over reasons that
+			// are not failures, because the failure may have caused them.
 			f.reason, failed = reason, failure
 			if x != nil && failure {
 				blame = *x
@@ -273,20 +281,22 @@ func (s *step) evaluateRegion(r Region) (f regionOutcome, open bool) {
 			reported := s.takeover.toExecution(x)
 			f.failure.Others = append(f.failure.Others, s.failureOf(&reported, x, x.Failure))
 		}
-		// The failure counts as a lost process if some subtasks have not been reported, even if another
-		// subtask has reported an error. A worker may have died together with the leader's host, and the
-		// error is then only the broken connection to that worker.
+		// Treat the failure as the loss of a process if no subtask is to blame, or if some subtasks are
+		// missing from the TaskManagers' reports. Missing subtasks take precedence over the error of
+		// another subtask. Their worker may have died together with the leader's host, and that error is
+		// then only the broken connection to the dead worker.
 		f.lost = f.failure.Subtask == nil || len(missing) > 0
 	}
 	return f, open
 }
 
-// lostPeer finds out whether a broken data connection is explained by a lost worker. The status x
-// is from a subtask of region r that has lost its connection to another worker, the peer.
+// lostPeer returns a failure message if a lost worker explains a broken data connection, and ""
+// otherwise. The status x is from a subtask of region r whose connection to another worker, the
+// peer, has broken.
 //
-// The peer counts as lost if no TaskManager has reported it, and some TaskManager of the region has
-// not registered with the new leader. The result is then a message that names the unregistered
-// TaskManagers. Otherwise the result is "".
+// The peer counts as lost if two conditions hold: none of the region's TaskManagers has reported
+// the peer as its worker, and at least one of those TaskManagers has not registered with the new
+// leader. The message names the unregistered TaskManagers.
 func (t *takeover) lostPeer(r Region, x Status) string {
 	peer, absent := x.Peer, map[string]bool{}
 	for _, id := range r.Subtasks {
@@ -320,13 +330,14 @@ func joinNames(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// findReported looks up what the TaskManagers have reported about a subtask's persisted execution,
-// and returns that status as x. If the reports show that the subtask's region cannot be adopted,
-// the result reason says why. The result failure then says whether the region's restart counts as a
-// failure of the job.
+// findReported checks whether the reports of the TaskManagers allow a subtask to be adopted. It
+// returns three values. x is the reported status of the subtask's persisted execution, or nil. The
+// string reason says why the subtask's region cannot be adopted, and is empty if the reports show
+// no obstacle. If the region cannot be adopted, the flag failure says whether its restart counts as
+// a failure of the job.
 //
-// An empty reason does not always mean that the subtask runs. If x is nil, or shows that the
-// subtask is still starting, the caller must wait for a later report.
+// If reason is empty, and x is nil or shows that the subtask is still starting, the caller must
+// wait for a later report.
 func (s *step) findReported(id job.SubtaskID) (x *Status, reason string, failure bool) {
 	t := s.takeover
 	home := t.taskManagerOf(id)
@@ -343,7 +354,8 @@ func (s *step) findReported(id job.SubtaskID) (x *Status, reason string, failure
 		return nil, fmt.Sprintf("the job had no worker on %s when the leader was lost", home), false
 	}
 	st, ok := r.executions[id]
-	// The worker has no execution of the subtask, or only an ended one that was replaced.
+	// The subtask counts as not deployed if the worker reports no execution of it. The same applies if
+	// the reported execution has ended and is not the one in the persisted deployment.
 	if !ok || !st.State.Live() && st.Execution != s.persistedExecution(id) {
 		return nil, fmt.Sprintf("%v was not deployed when the leader was lost", id), false
 	}
@@ -410,9 +422,9 @@ func (t *takeover) toExecution(x Status) Execution {
 	}
 }
 
-// finishTakeover initializes the graph's workers, slots and regions from the outcome for each
-// region. Adopted regions keep running. Any other region restarts, but only after its live attempts
-// have been stopped (I2).
+// finishTakeover ends the takeover, and initializes the graph's workers, slots and regions. The
+// parameter regions says for each region whether the region is adopted. An adopted region keeps
+// running. Any other region restarts, but only after its live attempts have been stopped (I2).
 func (s *step) finishTakeover(regions []regionOutcome) {
 	t := s.takeover
 	s.expectCopies()
@@ -446,7 +458,8 @@ func (s *step) finishTakeover(regions []regionOutcome) {
 		}
 		over.Restarted += len(t.regions[i].Subtasks)
 		over.Reasons = append(over.Reasons, f.reason)
-		// Collect the region's remaining executions on the workers that the job keeps.
+		// The region restarts, so its remaining executions must be cancelled first. Collect these
+		// executions. Leave out those whose workers were told to stop above.
 		f.executions = nil
 		for _, id := range t.regions[i].Subtasks {
 			if home := t.taskManagerOf(id); s.workers[home] != nil {
@@ -513,11 +526,13 @@ func (s *step) resume(regions []regionOutcome) {
 	}
 }
 
-// restartRegion restarts a region that was not adopted, once it has no live attempts.
+// restartRegion begins the restart of a region that was not adopted. It cancels the region's live
+// attempts. The region is deployed again when these attempts have ended.
 func (s *step) restartRegion(r *region, f regionOutcome) {
 	if f.failure == nil {
 		r.planned = true
-		// A region without executions stays idle until its deployment round.
+		// If the region still has executions, they must be stopped first. Otherwise the region stays idle
+		// until it is deployed again.
 		if len(f.executions) > 0 {
 			r.setPhase(regionDeploying)
 			s.stopRegion(r, f.reason)

@@ -16,8 +16,8 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// attachRestored makes the files of the restored runs readable for the cold tier, with as little
-// I/O as possible, because the subtask waits for it:
+// attachRestored makes the files of the restored runs readable for the cold tier. The subtask waits
+// for this call, so attachRestored does as little I/O as possible. It distinguishes these cases:
 //   - A file whose store is on the same file system as the list's folder is hard-linked into that
 //     folder. If the cache has a copy of a file, the copy is hard-linked too, and is then verified
 //     in the background.
@@ -62,7 +62,7 @@ func (l *List) attachRestored(ctx context.Context) (err error) {
 	return nil
 }
 
-// restoredFile is a file of the restored run e.
+// restoredFile is a file of a restored run. The field e is that run.
 type restoredFile struct {
 	*coldFile
 	e *entry
@@ -75,13 +75,15 @@ func appendFiles(all []restoredFile, e *entry, files []*coldFile) []restoredFile
 	return all
 }
 
-// filesAs returns those files of the run e that have keys of the subtask. It gives each file the
-// local path that a run named id would have in the list's folder, but creates no file.
+// filesAs returns the files of the run e that overlap the subtask's key groups, and assigns a local
+// path to each of them. The paths are in the list's folder, and the file names are derived from the
+// parameter id instead of the run's own id. filesAs creates nothing on the disk.
 func (l *List) filesAs(e *entry, id string) []*coldFile {
 	return l.coldFiles(e.run, func(n int) string { return filepath.Join(l.o.Dir, run.FileName(id, n)) })
 }
 
-// movedTo returns r with the names that its files have in the list's folder.
+// movedTo returns a copy of the run r that refers to the given local files in the list's folder. It
+// only changes the run's description, and moves no file on the disk.
 func movedTo(r run.Run, files []*coldFile) run.Run {
 	for _, f := range files {
 		r = r.Moved(f.n, filepath.Base(f.path))
@@ -176,18 +178,19 @@ func (l *List) copyRestored(ctx context.Context) error {
 	return err
 }
 
-// setCopy records r as the verified copy of the run e in the list's folder, so that merges read r
-// instead of the store. It does nothing if the store of e is on the same device as that folder,
-// because reading the store is then just as fast.
+// setCopy makes merges read the local run r instead of reading the run e from the store. The run r
+// must be a verified copy of e, and must be in the list's folder. setCopy does nothing if the store
+// that has e is on the same device as that folder, because reading the store is then just as fast.
 func (l *List) setCopy(e *entry, r run.Run) {
 	if l.isRemote(e.base) {
 		e.copy.Store(&entry{run: r, local: true})
 	}
 }
 
-// preferLinks makes merges read runs of another job's snapshot from the cold tier's local files.
-// Merges would otherwise read these runs in the other job's folder, which may have been deleted by
-// now. Pinned runs are left out, because their local files are not complete or not verified yet.
+// preferLinks redirects merges to the cold tier's local files for each run that was restored from
+// another job's snapshot. A merge would otherwise read such a run in the other job's folder, which
+// may have been deleted by now. Pinned runs are skipped, because their local files are not complete
+// or not verified yet.
 func (l *List) preferLinks(runs []*entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

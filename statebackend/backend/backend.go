@@ -15,14 +15,15 @@ type Options struct {
 	Table table.Options
 	// Runs configures the run list. Runs.Range and Runs.Cold are set by New.
 	Runs ListOptions
-	// Cold allows entries to leave memory for the cold tier. Otherwise all state must fit into
-	// Table.Budget.
+	// Cold enables the cold tier, so that entries can be evicted from memory. If Cold is false, all
+	// state must fit into Table.Budget.
 	Cold bool
 	// LoadLimit applies only with a cold tier. If the restored runs together have more than LoadLimit
 	// bytes, Restore leaves their entries to the cold tier instead of loading them into memory. The
 	// default is 8 MiB.
 	LoadLimit int64
-	// Preloader has state that was preloaded for Restore, or is nil. Restore closes it.
+	// Preloader, if not nil, provides files or entries that were loaded in advance to speed up
+	// Backend.Restore. Restore closes the Preloader.
 	Preloader *Preloader
 }
 
@@ -37,10 +38,11 @@ type Backend struct {
 
 	// hand is the hand of the clock algorithm: the next bundle to evict.
 	hand int
-	// freedNothing counts how many bundles in a row have been evicted without freeing any memory.
-	// Advance stops reporting that it is busy after two fruitless rounds over all bundles. One round
-	// proves nothing, because the clock algorithm spares each recently used entry once. After two
-	// rounds all entries must be dirty, and none can be evicted until the current cut is durable.
+	// freedNothing lets Advance detect that eviction can't free any memory at present. It counts how
+	// many bundles in a row have been evicted without freeing memory. After two such rounds over all
+	// bundles, Advance no longer reports eviction as work that remains to be done. One round is not
+	// enough, because the clock algorithm spares each recently used entry once. After two rounds the
+	// remaining entries are mostly dirty, and those can't be evicted until the current cut is durable.
 	freedNothing int
 	// evictedTo is the table's memory in bytes after the last eviction. While evictedTo is not 0,
 	// Advance does not refill the table from the cold tier, so that evicted bundles are not loaded
@@ -70,10 +72,10 @@ func New(o Options) (*Backend, error) {
 // Store returns the table with the state. The subtask declares its states in it before Restore.
 func (b *Backend) Store() *table.Store { return b.store }
 
-// Restore takes over the entries of this subtask's key groups. The parameter from has the runs of
-// the subtasks that had those key groups in the restored snapshot. Restore puts these runs into the
-// run list by reference, and loads their entries into memory. If there is a cold tier and the runs
-// are too large, it leaves the entries to the cold tier instead.
+// Restore restores the state of this subtask's key groups from a snapshot. Its argument lists the
+// runs of the subtasks that owned those key groups in the snapshot. Restore puts these runs into
+// the run list by reference. If the runs are small, or if there is no cold tier, Restore also loads
+// their entries into memory. Otherwise the cold tier reads the entries when they are needed.
 func (b *Backend) Restore(ctx context.Context, from []statebackend.Restored) error {
 	if err := b.cuts.Evolve(from); err != nil {
 		return err
@@ -108,8 +110,8 @@ func (b *Backend) Restore(ctx context.Context, from []statebackend.Restored) err
 		if err := b.list.Read(ctx, b.store.Load); err != nil {
 			return fmt.Errorf("load keyed state: %w", err)
 		}
-		// If the table has evicted anything during the load, some timers did not fit into memory, so the
-		// cold tier is needed.
+		// During the load, the table evicts only timers, and only if they do not fit into memory. If it
+		// has evicted any, open the cold tier so that those timers can be read later.
 		if b.store.ColdTraffic().Evictions > 0 {
 			if err := b.cold.Open(ctx); err != nil {
 				return err
@@ -171,9 +173,10 @@ func (b *Backend) Advance(budget int) (busy bool) {
 	if b.Spilled() {
 		err = b.list.Damaged()
 	}
-	// Loading entries and searching for expired entries both scan the cold tier, so both wait until
-	// the restored files have been downloaded. An earlier scan would read those files from the
-	// checkpoint storage a second time, and records would wait for each read.
+	// Two kinds of work scan the cold tier: the loading of entries, and the search for expired
+	// entries. Both wait until the restored files have been downloaded. A scan during the download
+	// would read the same files from the checkpoint storage a second time, and records would wait for
+	// each read.
 	//
 	// Timers are loaded even during a download, because LoadTimers then reads only due timers, and
 	// never waits for the checkpoint storage.
@@ -202,8 +205,9 @@ func (b *Backend) Advance(budget int) (busy bool) {
 	return !copied || loading || compacting || b.store.Sweep(sweepSlice) || b.overBudget() && b.freedNothing < 2*b.store.Bundles()
 }
 
-// Failed gives up a snapshot that will not be acked. If its run has not entered the list, the keys
-// of its cut become dirty again, so that the next cut has those changes.
+// Failed tells the backend that the snapshot s will not be acked. If the snapshot's run has not
+// been added to the run list, the keys of the snapshot's cut become dirty again, so that the next
+// cut includes their changes.
 func (b *Backend) Failed(s statebackend.Snapshot) {
 	s.(*Snapshot).Fail()
 	b.Advance(0)
@@ -215,11 +219,13 @@ func (b *Backend) Failed(s statebackend.Snapshot) {
 // are loaded into memory later.
 func (b *Backend) Spilled() bool { return b.cold != nil && b.cold.IsOpen() }
 
-// StopUploads returns once the backend can create no more objects in the checkpoint storage. The
-// subtask must wait for StopUploads before it reports its end. Otherwise an object could appear
-// after the coordinator's last search for orphans (I13). Unlike Close, StopUploads does not wait
-// for merges or for the removal of local files. No Finish may be running, and only Close may
-// follow.
+// StopUploads ends the backend's uploads, and returns once the backend can no longer create objects
+// in the checkpoint storage. The subtask must wait for StopUploads before it reports that it has
+// ended. Otherwise an object could appear after the coordinator's last search for orphans (I13).
+// Unlike Close, StopUploads does not wait for merges or for the removal of local files.
+//
+// StopUploads must not be called while Snapshot.Finish is running. Afterwards, Close is the only
+// method that may be called.
 func (b *Backend) StopUploads() { b.list.stopUploads() }
 
 // Close closes the table and the run list. The list's files stay in their folder, which the caller

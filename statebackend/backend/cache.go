@@ -14,17 +14,18 @@ import (
 )
 
 // Cache keeps the files of a worker's checkpoints on the local disk, so that a restart, a rescale
-// or an upgrade does not have to download them. It also has the files of preloaders, and it limits
-// how many downloads and verifications the worker runs at a time. Any goroutine may use it.
+// or an upgrade does not have to download them. It also keeps the files that preloaders have
+// downloaded, and it limits how many downloads and verifications the worker runs at a time. Any
+// goroutine may use it.
 //
-// The cache's files are hard links to the files of run lists and preloaders, so a cached file takes
-// extra space only after the list or preloader has removed its own link. The name of a cached file
-// consists of the digest of the original file and the key groups that the copy covers. A list
-// verifies each file that it takes from the cache (I20), so a damaged file in the cache costs at
-// most a download.
+// Each cached file is a hard link to a file of a run list or of a preloader. It therefore takes
+// extra space only after that owner has removed its own link. The name of a cached file has two
+// parts: the digest of the original file, and the range of key groups that the copy covers. A run
+// list verifies each file that it takes from the cache (I20), so a damaged file in the cache costs
+// at most a download.
 type Cache struct {
 	dir       string        // "" if the cache keeps no files
-	downloads chan struct{} // a semaphore for the files that lists copy in the background
+	downloads chan struct{} // a semaphore that limits the background downloads of restored files
 	// pieces is a pool of buffers for download requests. A request takes one element while it is in
 	// flight, so the size of the pool also limits the number of such requests. An element may be nil,
 	// in which case the request that takes the element allocates the buffer.
@@ -33,7 +34,7 @@ type Cache struct {
 	// fewPieces is a second pool like pieces, of half the size. Preloaders use it if the worker also
 	// runs subtasks, so that they leave bandwidth to those subtasks.
 	fewPieces chan []byte
-	verifying chan struct{} // a semaphore that lets one list at a time verify files
+	verifying chan struct{} // a semaphore; only one run list may verify files at a time
 
 	prefetches chan struct{} // a semaphore for the prefetch requests of cold tiers; see prefetch.go
 	background background    // limits the downloads of standby copies
@@ -49,8 +50,8 @@ type Cache struct {
 	dropped int
 }
 
-// cachedCopy is a local copy of a file. The copy may be partial: it has the blocks of the key
-// groups in the field groups, and may lack the others (see run.Part).
+// cachedCopy is a local copy of a file. The copy may be partial (see run.Part). The field groups
+// says for which key groups the copy is certain to have all blocks.
 type cachedCopy struct {
 	path   string
 	groups stream.KeyGroupRange
@@ -76,23 +77,25 @@ const (
 	// buffers.
 	pieceSize = 2 << 20
 	maxPieces = 16
-	// maxDownloads is the number of files that the lists of a worker download in the background at the
-	// same time. It exceeds maxPieces because most files are small, and opening each takes a round
-	// trip.
+	// maxDownloads is the greatest number of files that the run lists of a worker download in the
+	// background at the same time. Most files are small, and opening a file takes a round trip.
+	// Keeping maxPieces requests in flight therefore takes more than maxPieces files.
 	maxDownloads = 32
-	// maxPreloads is the number of large files that are preloaded at the same time, which is enough to
-	// keep all requests in flight. With more, each file would arrive later, and an interrupted preload
-	// would lose more unfinished files.
+	// maxPreloads is the number of large files that are preloaded at the same time. That many files
+	// are enough to use all the parallel requests that maxPieces allows. If more files were preloaded
+	// together, each would take longer to arrive, and an interrupted preload would lose more
+	// unfinished files.
 	maxPreloads = 4
-	// pendingAcks is the number of checkpoints in progress whose files the cache keeps. Any of them
-	// may complete and be restored. Without a limit, the cache would grow while checkpoints keep
-	// failing.
+	// pendingAcks limits how many uncompleted checkpoints have their files kept in the cache. The
+	// cache keeps the files of the newest such checkpoints, because any of these checkpoints may still
+	// complete and be restored. Without the limit, the cache would grow for as long as checkpoints
+	// keep failing.
 	pendingAcks = 4
 )
 
-// NewCache returns a cache that keeps files in the folder dir, which no other cache may use as its
-// own. The cache also finds files in the sibling folders of dir. Those are the cache folders of
-// other workers, including workers that have ended. If dir is "", the cache keeps no files.
+// NewCache returns a cache that keeps its files in the folder dir. Each cache needs a separate
+// folder. The cache also looks for files in the sibling folders of dir, which belong to the caches
+// of other workers, including workers that have ended. If dir is "", the cache keeps no files.
 func NewCache(dir string) *Cache {
 	return &Cache{
 		dir: dir, own: map[string][]*keptCopy{},
@@ -135,8 +138,8 @@ func (c *Cache) copiesOf(digest []byte, groups stream.KeyGroupRange) (all []cach
 	})
 }
 
-// listCopies returns the files in the folders below root, by digest. It leaves out what it can't
-// read.
+// listCopies returns the cached files in all subfolders of root. The key of the map is the file's
+// digest, in hex. Folders that can't be read, and files whose names can't be parsed, are skipped.
 func listCopies(root string) map[string][]cachedCopy {
 	found := map[string][]cachedCopy{}
 	folders, _ := os.ReadDir(root)
@@ -171,8 +174,9 @@ func (c *Cache) Reclaimable() (bytes int64) {
 	return bytes
 }
 
-// add puts x, a copy of a restored file, into the cache. The copy normally stays until a checkpoint
-// completes that is newer than all checkpoints that the cache knows now (see Cache.restored).
+// add puts x, a copy of a restored file, into the cache. The copy normally stays until a new
+// checkpoint has completed. A checkpoint counts as new if its id is higher than any that the cache
+// has seen so far (see Cache.restored).
 func (c *Cache) add(digest []byte, x cachedCopy) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -181,15 +185,16 @@ func (c *Cache) add(digest []byte, x cachedCopy) {
 	}
 }
 
-// restored marks k as needed because a restore uses it. Trim then keeps k until a checkpoint
-// completes that is newer than all checkpoints that the cache knows now. If the disk is nearly
-// full, Trim may remove k earlier. The caller holds mu.
+// restored marks the copy k as needed by a restore. Trim then keeps k until a later checkpoint has
+// completed. "Later" means newer than every checkpoint that the cache knows at the time of this
+// call. If the disk is nearly full, Trim may remove k earlier. The caller holds mu.
 func (c *Cache) restored(k *keptCopy) {
 	k.needed, k.first, k.last = true, 0, max(k.last, c.newest, c.completed)
 }
 
-// acquire puts x into the cache and returns a reference to it. The copy stays until release is
-// called, whichever checkpoints complete meanwhile. The result is nil if the cache can't keep x.
+// acquire adds the local file x to the cache, and returns a reference to the cache's copy. Until
+// the caller passes that reference to release, Trim does not remove the copy, even if newer
+// checkpoints complete. The result is nil if the cache can't keep x.
 func (c *Cache) acquire(digest []byte, x cachedCopy) *keptCopy {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -222,11 +227,12 @@ func (c *Cache) has(k *keptCopy) bool {
 	return slices.Contains(c.own[k.digest], k)
 }
 
-// KeepPreloaded makes the cache keep the preloaded files even after their preloaders have released
-// them. The files stay until a newer checkpoint completes. The worker calls it before a restore.
-// The restored subtasks may have other key groups than any preloader, and can then find the files
-// only in the cache. A worker that is about to end calls the method too, so that the next worker
-// finds the files.
+// KeepPreloaded makes the cache keep the preloaded files until a newer checkpoint completes, even
+// if their preloaders release them earlier.
+//
+// The worker calls KeepPreloaded before a restore, because a restored subtask may have key groups
+// that match no preloader. Such a subtask can find the files only in the cache. The worker also
+// calls KeepPreloaded when it is about to end, so that the next worker finds the files.
 func (c *Cache) KeepPreloaded() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -239,8 +245,10 @@ func (c *Cache) KeepPreloaded() {
 	}
 }
 
-// listed records that the ack of checkpoint id lists the file with this digest. If path is not "",
-// it names a complete local copy, which is added to the cache.
+// listed tells the cache that the ack of checkpoint id lists the file with this digest, so that the
+// cache keeps the file for a restore of that checkpoint. The parameter path is either "" or the
+// path of a complete local copy of the file. That copy is added to the cache, unless the cache
+// already keeps a copy for a restore.
 func (c *Cache) listed(id stream.CheckpointID, digest []byte, path string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -258,8 +266,10 @@ func (c *Cache) listed(id stream.CheckpointID, digest []byte, path string) {
 	}
 }
 
-// link hard-links x into the cache's folder, unless the cache has a copy of the same part already.
-// It returns the cache's copy, or nil if the link fails. The caller holds mu.
+// link adds the copy x to the cache, by creating a hard link in the cache's folder. If the cache
+// already has a copy with the same digest and the same key groups, that copy is used instead. The
+// result is the cache's copy, or nil if the cache has no folder or the hard link can't be created.
+// The caller holds mu.
 func (c *Cache) link(digest []byte, x cachedCopy) *keptCopy {
 	if c.dir == "" {
 		return nil
@@ -293,13 +303,15 @@ func (c *Cache) drop(k *keptCopy) string {
 	}
 	c.dropped++
 	path := filepath.Join(c.dir, fmt.Sprint("dropped.", c.dropped))
-	if os.Rename(k.path, path) != nil { // even a rename can fail on a full disk
+	// The rename can fail if the disk is full. The caller then removes the file under its old name.
+	if os.Rename(k.path, path) != nil {
 		return k.path
 	}
 	return path
 }
 
-// removeDropped removes files that drop has returned.
+// removeDropped deletes the files that Cache.drop has taken out of the cache. Its arguments are the
+// paths that Cache.drop has returned.
 func removeDropped(paths ...string) {
 	for _, path := range paths {
 		if path != "" {

@@ -17,8 +17,9 @@ import (
 // in the store. The store still has the file, because the file's run is pinned. Merges and repairs
 // read only verified copies.
 
-// linkCached looks in the cache for a copy that covers the needed key groups, and links it to the
-// fetch's path.
+// linkCached tries to save the download by using a copy of the file from the cache. If the cache
+// has a copy that covers the needed key groups, linkCached creates a hard link to that copy at
+// f.path.
 func (f *fetch) linkCached() {
 	for _, x := range f.l.o.Cache.copiesOf(f.file().Digest, f.groups) {
 		if os.Link(x.path, f.path) == nil {
@@ -30,7 +31,9 @@ func (f *fetch) linkCached() {
 	}
 }
 
-// readCached reads from the unverified copy. ok is false if the fetch is not in the state "cached".
+// readCached reads from the file's copy in the cache while that copy has not been verified yet (the
+// state "cached" in the diagram in fetch.go). In any other state of the fetch, readCached reads
+// nothing and ok is false.
 func (f *fetch) readCached(p []byte, off int64) (n int, ok bool, err error) {
 	if !f.cached.Load() {
 		return 0, false, nil
@@ -43,10 +46,10 @@ func (f *fetch) readCached(p []byte, off int64) (n int, ok bool, err error) {
 	return n, ok, err
 }
 
-// verifyCached verifies the whole cached copy, and returns true if the copy is intact. The fetch is
-// then finished. If the verification fails, the copy is discarded. However, the copy is kept if ctx
-// has ended, because the end of ctx may be the only cause of the failure. The function pace wraps
-// the reader of the copy to limit its rate.
+// verifyCached verifies the whole cached copy. If the copy is intact, verifyCached finishes the
+// fetch and returns true. If the verification fails and ctx is not cancelled, the copy is
+// discarded. If ctx is cancelled, the copy is kept, because the cancellation alone may have caused
+// the failure. The parameter pace wraps the reader of the copy to limit the rate of reading.
 func (f *fetch) verifyCached(ctx context.Context, pace func(objstore.Reader) objstore.Reader) (arrived bool) {
 	if !f.cached.Load() {
 		return false
@@ -75,11 +78,13 @@ func (f *fetch) verifyCached(ctx context.Context, pace func(objstore.Reader) obj
 	return true
 }
 
-// unpaced does not limit the rate of r. It is passed to verifyCached if somebody waits for the
-// result.
+// unpaced returns r unchanged, without a rate limit. Callers pass unpaced to verifyCached when
+// other work is waiting for the verification.
 func unpaced(r objstore.Reader) objstore.Reader { return r }
 
-// discard gives up the cached copy, if there is one, because reading it has failed with cause.
+// discard stops using the cached copy of the file after a read of that copy has failed, and removes
+// the copy from the cache. The parameter cause is the error of the read. discard does nothing if
+// the fetch is not using a cached copy.
 func (f *fetch) discard(cause error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -21,14 +21,16 @@ import (
 // Cold is the cold tier: it reads single keys and ranges from the files of the run list. It
 // implements table.ChunkedCold. Only the mailbox goroutine may use it.
 //
-// Cold reads the run list as it was at the last call of Cuts.Resolve, which is the call that tells
-// the table which cuts have become durable. That delay is needed for list states, whose values are
-// lists of elements. For such a value, the table may hold only the elements that were appended
-// since the last durable cut, and it reads the earlier elements from the cold tier. If the cold
-// tier saw the run of a cut before the table knew that cut to be durable, both would have the cut's
-// elements, and a read would return them twice.
+// Cold's view of the run list lags behind: Cold sees the runs as they were at the last call of
+// Cuts.Resolve. That call also tells the table which cuts have become durable, so Cold and the
+// table learn of a durable cut together.
 //
-// Because of the delay, Cold may still read a run that has left the run list. The files of that run
+// The lag keeps a read of a list state from returning elements twice. The table may hold only the
+// elements that were appended since the last durable cut, and reads the earlier elements from the
+// cold tier. Suppose that Cold saw the run of a cut before the table knew that the cut was durable.
+// The cut's elements would then be both in the table and in the cold tier.
+//
+// Because of the lag, Cold may still read a run that has left the run list. The files of that run
 // therefore stay on the local disk until the next Cuts.Resolve.
 type Cold struct {
 	l       *List
@@ -37,8 +39,9 @@ type Cold struct {
 	version uint64   // the value of List.version when the field entries was last set
 	entries []*entry // the runs that the tier reads
 
-	// buckets divides the subtask's key groups into ranges of equal size. Each element has the files
-	// that may have keys in its range, oldest run first, so that a read looks only at those files.
+	// The field buckets lets a read skip the files that can't have its key. The subtask's key groups
+	// are divided into ranges of equal size, with one bucket for each range. A bucket lists the files
+	// that may have keys in its range, oldest run first.
 	buckets [256][]*coldFile
 	shift   int // a bucket is 1<<shift key groups
 
@@ -55,7 +58,7 @@ type Cold struct {
 
 	downloads  downloadOrder // orders the list's downloads; any goroutine may use it
 	prefetched prefetched
-	end        []byte // a reused buffer of PrefetchRange
+	end        []byte // reused buffer for the end key of the range in PrefetchRange
 }
 
 // Cold returns the list's cold tier.
@@ -133,7 +136,8 @@ func (c *Cold) follow() {
 
 func (c *Cold) bucketOf(g stream.KeyGroup) int { return int(g-c.l.o.Range.First) >> c.shift }
 
-// filesAt returns the files of the bucket of key, oldest run first.
+// filesAt returns the files that may contain the given key, oldest run first. They are the files in
+// the key's bucket (Cold.buckets).
 func (c *Cold) filesAt(key []byte) []*coldFile {
 	if g := statebackend.GroupOf(key); c.l.o.Range.Contains(g) {
 		return c.buckets[c.bucketOf(g)]
@@ -145,12 +149,14 @@ const (
 	// CacheShare is the fraction of the table's budget that a cold tier may use for cached blocks and
 	// for indexes on the heap.
 	CacheShare = 0.2
-	// minCacheBytes is the least memory that cached blocks and indexes on the heap may use together,
-	// however small the budget is. It is enough for the blocks of a few hundred scans.
+	// minCacheBytes is the lower bound of the memory limit for cached blocks and for indexes on the
+	// heap. It applies if CacheShare of the budget would be less. It is enough for the blocks of a few
+	// hundred scans.
 	minCacheBytes = 8 << 20
 )
 
-// cacheLimit returns the memory for cached blocks, in bytes.
+// cacheLimit returns how many bytes the cached blocks may use. Indexes on the heap count against
+// the same share of the budget, so their size is subtracted.
 func (c *Cold) cacheLimit() int64 {
 	return max(minCacheBytes, int64(CacheShare*float64(cmp.Or(c.budget(), 1<<50)))) - c.indexBytes.Load()
 }
@@ -228,7 +234,9 @@ func (c *Cold) GetChunked(dst, key []byte) (first []byte, rest table.Chunks, ok 
 	if first, ok, err = c.get(&c.readers[0], dst, key); !ok || len(first) > len(dst) {
 		return first, nil, ok, err
 	}
-	v := &chunkReader{} // it needs its own cursors, because the caller may read other keys between chunks
+	// The chunkReader needs cursors of its own, because the caller may read other keys between two
+	// chunks.
+	v := &chunkReader{}
 	v.r.from, v.r.to = bytes.Clone(key), append(bytes.Clone(key), 0)
 	v.r.merged.Chunked = func([]byte, int64) bool { return true }
 	if err = c.seek(&v.r); err != nil {
@@ -281,10 +289,10 @@ func (c *Cold) beginProbe(r *keyReader, key []byte) []*coldFile {
 	return files
 }
 
-// newest searches the given files from the newest to the oldest, and returns the first entry that
-// it finds for key. If the value is long enough to be stored in chunks, the entry has only the
-// first chunk. The result named older has the files that precede the file with the entry, so that
-// the caller can continue the search. beginProbe must have been called for key.
+// newest returns the newest entry for key in the given files, which must be ordered from the oldest
+// to the newest. If the value is long enough to be stored in chunks, the entry has only the first
+// chunk. The second result lists the older files that were not searched, so that the caller can
+// continue the search in them. beginProbe must have been called for key.
 func (c *Cold) newest(r *keyReader, files []*coldFile, key []byte) (e run.Entry, older []*coldFile, ok bool, err error) {
 	group := statebackend.GroupOf(key)
 	for i, f := range slices.Backward(files) {
@@ -343,8 +351,9 @@ func (c *Cold) get(r *keyReader, dst, key []byte) (value []byte, ok bool, err er
 }
 
 const (
-	// readers is the number of goroutines among which GetMany divides its keys while reads are slow.
-	// It may exceed the number of CPUs, because these goroutines mostly wait for the disk.
+	// readers is the number of goroutines that GetMany uses to read keys in parallel. GetMany reads in
+	// parallel only while reads are slow (see slowCalls). The number may exceed the number of CPUs,
+	// because these goroutines mostly wait for the disk.
 	readers = 4
 	// minShare is the minimum number of keys for one goroutine. For fewer keys, starting the goroutine
 	// costs more than it saves.
@@ -355,9 +364,10 @@ const (
 	// slowCalls is the number of consecutive slow calls after which GetMany reads in parallel. One
 	// slow call is not enough, because that call may have waited for a CPU and not for the disk.
 	//
-	// probeEvery lets GetMany find out when to stop reading in parallel: one in so many calls reads
-	// sequentially. Parallel calls can't show that the disk is fast again, because on a busy host they
-	// are always slow.
+	// probeEvery lets GetMany notice that reads have become fast again. While GetMany reads in
+	// parallel, one out of every probeEvery calls reads sequentially. If that call is fast, the
+	// parallel reading ends. The timing of the parallel calls is not enough for this decision, because
+	// on a busy host those calls may be slow only because they wait for a CPU.
 	slowCalls  = 3
 	probeEvery = 32
 )

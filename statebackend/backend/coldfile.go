@@ -25,12 +25,12 @@ type coldFile struct {
 	groups   stream.KeyGroupRange // the key groups of the file that belong to this subtask
 	index    atomic.Pointer[run.Index]
 	from, to []byte // the keys of the file that belong to this subtask: [from, to)
-	// indexing is held while the file's index is read from the file, so that only one of the
-	// goroutines of GetMany reads it.
+	// The mutex indexing keeps several goroutines of GetMany from reading the same index. A goroutine
+	// holds the mutex while it reads the index from the file.
 	indexing sync.Mutex
 
 	run   run.Run
-	n     int      // the file's number in run
+	n     int      // the file's index in run.Files
 	path  string   // the local path, where the file is or will be; "" if the run is inline
 	local openFile // the file at path
 	fetch *fetch   // brings the file to path; nil if the file was local from the start
@@ -38,13 +38,15 @@ type coldFile struct {
 	timers      atomic.Pointer[run.TimerIndex] // the timer index that a preloader has read, or nil
 	timersKnown bool                           // Cold.NextTimerIndex has already returned this file's timer index
 
-	prefetched atomic.Pointer[prefetched] // the tier's prefetched blocks; nil until one is requested
-	extents    []*extent                  // the file's prefetched ranges, by offset; guarded by prefetched.mu
-	requests   sync.WaitGroup             // counts the running requests for extents
+	// prefetched points to the record of prefetched blocks that all files of the cold tier share. It
+	// is nil until a block of this file is prefetched.
+	prefetched atomic.Pointer[prefetched]
+	extents    []*extent      // the file's prefetched ranges, by offset; guarded by prefetched.mu
+	requests   sync.WaitGroup // counts the running requests for extents
 }
 
-// coldFiles returns the files of r that have keys of the subtask. The function path gives the local
-// path of the file with each number.
+// coldFiles returns the files of r that have keys of the subtask. The call path(n) must return the
+// local path of r.Files[n].
 func (l *List) coldFiles(r run.Run, path func(n int) string) (files []*coldFile) {
 	visible, ok := r.Visible.Intersect(l.o.Range)
 	if !ok {
@@ -55,7 +57,9 @@ func (l *List) coldFiles(r run.Run, path func(n int) string) (files []*coldFile)
 		return []*coldFile{{groups: visible, from: from, to: to, run: r}}
 	}
 	for n, f := range r.Files {
-		end := append(bytes.Clone(f.Largest), 0) // the end is exclusive, and Largest may be a key of the file
+		// The end of the range is exclusive, but the range must include f.Largest. Appending a zero byte
+		// gives the next possible key.
+		end := append(bytes.Clone(f.Largest), 0)
 		c := &coldFile{from: run.MaxKey(from, f.Smallest), to: run.MinKey(to, end), run: r, n: n, path: path(n)}
 		if bytes.Compare(c.from, c.to) < 0 {
 			c.groups, _ = visible.Intersect(stream.KeyGroupRange{First: statebackend.GroupOf(f.Smallest), Last: statebackend.GroupOf(f.Largest)})
@@ -84,10 +88,12 @@ const maxOpenFiles = 1024
 
 var openFiles atomic.Int32
 
-// openFile keeps a local file open from its first read on, unless too many are open.
+// openFile is a handle for a local file. It opens the file at the first read and keeps it open for
+// later reads. If maxOpenFiles files are already open, it closes the file after each read instead.
 type openFile struct{ atomic.Pointer[os.File] }
 
-// readAt reads the file, which is at path.
+// readAt reads from the file at offset off into p. If the file is not open yet, readAt opens it
+// with the given path.
 func (o *openFile) readAt(path string, p []byte, off int64) (int, error) {
 	if file := o.Load(); file != nil {
 		return file.ReadAt(p, off)
@@ -126,8 +132,8 @@ func (f *coldFile) ReadAt(p []byte, off int64) (int, error) {
 	return f.local.readAt(f.path, p, off)
 }
 
-// Size implements objstore.Reader. It returns the size that the run records, and does not look at
-// the file. A file that is too short is still detected, because reading its tail fails.
+// Size implements objstore.Reader. It takes the file's size from the run's metadata, and does not
+// look at the file. A file that is too short is still detected, because reading its tail fails.
 func (f *coldFile) Size() int64 { return f.run.Files[f.n].Size }
 
 // Close implements io.Closer. It waits for running prefetches. Only the cold tier calls it, when no
@@ -144,8 +150,8 @@ func (f *coldFile) Close() error {
 	return err
 }
 
-// remove closes the file and removes it. A file that cannot be removed is removed with the list's
-// folder.
+// remove closes the file and deletes it. Errors are ignored, because a leftover file is deleted
+// later, together with the list's folder.
 func (f *coldFile) remove() {
 	if _ = f.Close(); f.path != "" {
 		_ = os.Remove(f.path)

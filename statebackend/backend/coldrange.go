@@ -12,16 +12,16 @@ import (
 // (see Cold.buckets): it opens a cursor in each file of the bucket, and merges the entries of those
 // cursors.
 type rangeReader struct {
-	cache   *run.BlockCache // nil for Walk, which reads each block only once
+	cache   *run.BlockCache // block cache; nil in Cold.Walk, which reads each block only once
 	cursors []*run.Cursor
 	sources []run.Source
 	merged  run.Merged
 
 	from, to []byte // the bounds of the range; the cursors refer to these slices
-	limit    []byte // end of the range in the bucket that is being read
-	// next and value hold the entry at which the callback of the last read has stopped by returning
-	// false. A later Walk can continue at that entry without a seek. The field next is empty if the
-	// last read was not stopped.
+	limit    []byte // where the range or the current bucket ends, whichever is first
+	// The fields next and value let a later Walk resume the last read without a seek. They hold the
+	// key and the value for which the callback of that read returned false. If the callback did not
+	// stop the read, the key is empty.
 	next, value []byte
 }
 

@@ -9,22 +9,24 @@ import (
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
-// A copying is the background work that finishes the fetches of a list's restored files. It
-// downloads several files at a time. If a file was found in the cache, the cached copy only has to
-// be verified, which is done for one file after another. A file has arrived once it is on the local
-// disk and verified. Each run is pinned until all its fetched files have arrived. If a file is
-// damaged in the store, List.Damaged reports that.
+// A copying is the background task that brings a list's restored files to the local disk and
+// verifies them. Files that are not in the cache are downloaded, several at a time. Files that are
+// in the cache are only verified, one at a time.
+//
+// A file is said to have arrived when it is on the local disk and verified. Each run stays pinned
+// until all its fetched files have arrived. If a file turns out to be damaged in the store,
+// List.Damaged reports the damage.
 type copying struct {
 	l       *List
-	missing chan restoredFile // the queue of downloads; its capacity suffices for all files
+	missing chan restoredFile // the download queue; it has room for all files, so a send never blocks
 	over    context.Context   // ends when all files have arrived, one is damaged, or the list is closed
 	end     context.CancelFunc
 
-	// mu guards the fields below. When a fetch discards its cached copy, the fetch calls enqueue while
-	// it holds fetch.mu, and enqueue locks mu. So a goroutine that needs both mutexes must lock
-	// fetch.mu first.
+	// mu guards the fields below. A goroutine that needs both fetch.mu and this mutex must lock
+	// fetch.mu first. A fetch uses that order when it discards its cached copy: it holds fetch.mu
+	// while it calls enqueue, which locks this mutex.
 	mu        sync.Mutex
-	left      map[*entry]int // files of each run that have not arrived
+	left      map[*entry]int // by run: the number of its files that have not arrived yet
 	downloads int            // number of files that are queued or are being downloaded
 }
 
@@ -80,7 +82,8 @@ func (c *copying) enqueue(f restoredFile) {
 	c.missing <- f
 }
 
-// download downloads missing files until the copying is over.
+// download takes files from the queue c.missing and downloads them, one after another. It returns
+// when all files have arrived, a file is found damaged, or the list is closed.
 func (c *copying) download() {
 	for c.over.Err() == nil {
 		select {
@@ -97,8 +100,9 @@ func (c *copying) download() {
 	}
 }
 
-// downloaded notes the end of a download. After the last one it wakes the mailbox goroutine,
-// because Backend.Advance does not scan the cold tier while files are being downloaded.
+// downloaded is called when a download has ended. Backend.Advance postpones its scans of the cold
+// tier while files are being downloaded. So after the last download, this method wakes the mailbox
+// goroutine, which can then run those scans.
 func (c *copying) downloaded() {
 	c.mu.Lock()
 	c.downloads--
@@ -110,9 +114,9 @@ func (c *copying) downloaded() {
 	}
 }
 
-// verify verifies the cached copies of the given files, one after another. The caller passes the
-// files of the newest run first, so that the runs are unpinned from the end of the list. That lets
-// merges begin early, because only the runs after the last pinned run can be merged.
+// verify verifies the cached copies of the given files, one after another. A run stays pinned until
+// its files are verified, and only the runs after the last pinned run of the list can be merged.
+// The caller therefore passes the files of the newest run first, so that merges can begin early.
 func (c *copying) verify(files []restoredFile) {
 	for _, f := range files {
 		if c.over.Err() == nil && c.verifyFile(f.fetch) {
@@ -121,11 +125,13 @@ func (c *copying) verify(files []restoredFile) {
 	}
 }
 
-// verifyFile verifies one cached copy, and reports whether the copy is intact. Two limits keep the
-// verification from delaying records that wait for the same disk: the lists of a worker verify only
-// one file at a time, and they read at the low rate of VerifyInBackground. When a checkpoint needs
-// the runs to be unpinned, List.unthrottle lifts both limits. A verification that has already begun
-// keeps its low rate.
+// verifyFile verifies one cached copy, and reports whether the copy is intact.
+//
+// Two limits keep the verification from delaying records that wait for the same disk. The lists of
+// a worker verify only one file at a time, and they read at the low rate of VerifyInBackground.
+// However, a run stays pinned until its files have been verified, and pinned runs can hold up a
+// checkpoint. In that case List.unthrottle lifts both limits for the files whose verification has
+// not begun yet.
 func (c *copying) verifyFile(f *fetch) bool {
 	l := c.l
 	select {
@@ -169,7 +175,8 @@ func (c *copying) arrived(f restoredFile) {
 	}
 }
 
-// copy finishes a fetch, after waiting until the worker may begin another download.
+// copy waits until the worker's limit on parallel downloads allows another one. It then completes
+// the fetch f, which brings f's file to the local disk.
 func (l *List) copy(f *fetch) error {
 	select {
 	case l.o.Cache.downloads <- struct{}{}:

@@ -12,12 +12,14 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// Cuts tracks the cuts of a table that are being written to its run list, and tells the table their
-// results. Only the mailbox goroutine may use it.
+// Cuts keeps track of a table's cuts while they are being written to the run list. It tells the
+// table whether each cut has become durable or has failed. Only the mailbox goroutine may use it.
 type Cuts struct {
-	store  *table.Store
-	list   *List
-	flying []*Snapshot // the snapshots whose result the table has not been told, oldest first
+	store *table.Store
+	list  *List
+	// The field flying has the snapshots in flight, oldest first. A snapshot stays here until Resolve
+	// tells the table that the snapshot's cut has become durable or has failed.
+	flying []*Snapshot
 	// wantFull makes the next cut a full cut, provided that all entries are in memory. Backend.Repair
 	// sets it if the request for a repair does not name the damaged runs.
 	wantFull bool
@@ -85,8 +87,9 @@ func (c *Cuts) Resolve() {
 		cold.follow()
 	}
 	c.list.mu.Unlock()
-	// The set of files has changed, so the disk may now have room for the temporary files of the
-	// indexes that could not be memory-mapped earlier.
+	// Try again to memory-map the indexes that had to stay on the heap. Mapping an index needs a
+	// temporary file. The set of local files may have changed, so the disk may now have room for such
+	// files.
 	cold.mapAgain()
 	for _, s := range c.flying[:n] {
 		if s.Phase() == Durable {
@@ -117,14 +120,15 @@ func (c *Cuts) Evict(ctx context.Context, first int) (bundles int, err error) {
 	return bundles, nil
 }
 
-// evictEntries is the number of dirty entries that an eviction run should have. Evict adds whole
-// bundles until the run has that many, so a large bundle can make the run larger. If the values are
-// large, the run ends earlier. Writing evictEntries entries takes about 5 ms. If each bundle were
-// written as a run of its own, small bundles would cause many tiny files.
+// evictEntries is the target number of dirty entries in an eviction run. Evict combines several
+// bundles into one run, because a run for each small bundle would create many tiny files. It adds
+// whole bundles until the run reaches either this target or the table's limit on the bytes of such
+// a run. The last bundle may take the run beyond the target. Writing evictEntries entries takes
+// about 5 ms.
 const evictEntries = 16 << 10
 
-// Busy reports whether the table is still waiting for the result of some cut. The table waits from
-// the freeze until Resolve tells it that the cut is durable or has failed.
+// Busy reports whether any cut is unresolved. A cut is unresolved from its freeze until Resolve
+// tells the table that the cut is durable or has failed.
 func (c *Cuts) Busy() bool { return len(c.flying) > 0 }
 
 // Evolve passes the schemas of a restored snapshot to the table and to the run list. If the
@@ -141,8 +145,7 @@ func (c *Cuts) Evolve(from []statebackend.Restored) error {
 	return nil
 }
 
-// schemasOf returns the schemas that the restored snapshot has recorded for the subtasks in the
-// parameter from.
+// schemasOf returns the schemas of all the given parts of a restored snapshot, in one slice.
 func schemasOf(from []statebackend.Restored) (listed []*metapb.Schema) {
 	for _, r := range from {
 		listed = append(listed, r.Schemas...)

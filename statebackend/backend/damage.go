@@ -14,8 +14,8 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// damage records that at least one of several runs is damaged or missing. The field err is the
-// error of reading them.
+// A damage records that at least one of its runs is damaged or missing. The field err is the error
+// of the read or the upload that has revealed the damage.
 type damage struct {
 	err  error
 	runs []*entry
@@ -83,15 +83,17 @@ func (l *List) markUnverified() {
 	}
 }
 
-// findDamageTimeout limits the duration of FindDamage, which delays the restart. It is ample for
-// reading a file, which has at most 36 MiB.
+// findDamageTimeout limits how long FindDamage may delay the restart of a failed attempt. The
+// timeout is ample for reading one file of a run, because such a file has at most 36 MiB.
 const findDamageTimeout = 30 * time.Second
 
-// FindDamage returns the restored file whose damage has made the attempt fail with err. The attempt
-// may have read a local copy of the file, and damage to a local copy is no reason to fall back to
-// an older checkpoint. So FindDamage reads the file in the checkpoint storage, and reports the file
-// only if it is damaged there. FindDamage does not check the runs that this attempt has written.
-// The next attempt restores those runs, and finds their damage then.
+// FindDamage checks whether err, with which the attempt has failed, was caused by a restored file
+// that is damaged in the checkpoint storage. If so, it returns that file. FindDamage reads the file
+// in the storage to confirm the damage. The attempt may have read only a local copy, and a damaged
+// local copy is no reason to fall back to an older checkpoint.
+//
+// The runs that this attempt has written are not checked. The next attempt restores those runs, and
+// finds any damage in them then.
 func (b *Backend) FindDamage(ctx context.Context, err error) (d statebackend.Damage, found bool) {
 	ctx, cancel := context.WithTimeout(ctx, findDamageTimeout)
 	defer cancel()
@@ -104,8 +106,8 @@ func (b *Backend) FindDamage(ctx context.Context, err error) (d statebackend.Dam
 		if e.own || named && e.run.ID != corrupt.Run {
 			continue
 		}
-		// The error may name a local copy, whose name differs from that in the storage. All files of the
-		// run are checked in that case.
+		// Normally only the file that the error names is checked. But the error may name a local copy,
+		// whose name matches no file in the checkpoint storage. Then all files of the run are checked.
 		isNamed := func(f run.File) bool { return named && f.Name == corrupt.File }
 		anyFile := !slices.ContainsFunc(e.run.Files, isNamed)
 		for n, f := range e.run.Files {

@@ -19,9 +19,11 @@ import (
 // gives the same state. Restarts and rescales keep the order of the runs of each key group. The
 // newest run that two lists have in common for a key group is called the anchor. The runs up to the
 // anchor give the same state in both lists, even if one list has merged some of them. So only the
-// runs after the anchor need to be read. Even a large rebase in the running job usually adds
-// nothing to the difference. A rebase leaves out the newest run, so that run can be the anchor, and
-// the merged runs come before it.
+// runs after the anchor need to be read.
+//
+// A rebase never merges the newest run of a list. That run can therefore serve as the anchor, and
+// the result of the rebase comes before it. So even a large rebase in the running job usually adds
+// nothing that must be read.
 //
 // In two cases the difference can't be computed, and the state must be loaded again. First, there
 // is no anchor if all runs have been replaced, for example by a full cut. Second, if a state has a
@@ -47,21 +49,23 @@ func idOf(r run.Run) runID {
 
 func sameRun(a, b *entry) bool { return idOf(a.run) == idOf(b.run) }
 
-// delta is the difference between two run lists for a range of key groups. The field removed has
-// the runs of the old list that follow the anchor, which is the newest run that both lists have.
-// The field added has the runs of the new list that follow the anchor. Both are ordered oldest
-// first.
+// A delta is the difference between an old and a new run list for a range of key groups. The newest
+// run that both lists have is called the anchor. The runs after the anchor in the old list are in
+// delta.removed, and those in the new list are in delta.added. Both slices begin with the oldest
+// run.
 type delta struct {
 	groups         stream.KeyGroupRange
 	removed, added []*entry
 }
 
-// deltasBetween returns the differences between two run lists: the parameter old is the earlier
-// list, and the parameter now is the later one. The parameter expires is true if the job that wrote
-// the lists has a state with a TTL. An error says why there is no usable difference, in which case
-// the state must be loaded again.
+// deltasBetween returns the differences between an earlier run list (old) and a later one (now),
+// with one delta for each range of key groups that has changed. The flag expires must be true if
+// the job that wrote the lists has a state with a TTL. If the differences can't be computed, the
+// error says why, and the caller must load the whole state again.
 func deltasBetween(old, now []*entry, expires bool) ([]delta, error) {
-	var bounds []int // between two adjacent bounds, all key groups have the same runs
+	// Divide the key groups into ranges, so that all key groups of a range have the same runs. The
+	// slice bounds has the boundaries of these ranges.
+	var bounds []int
 	for _, e := range slices.Concat(old, now) {
 		bounds = append(bounds, int(e.run.Visible.First), int(e.run.Visible.Last)+1)
 	}
@@ -90,8 +94,10 @@ func runsAt(runs []*entry, g stream.KeyGroup) []*entry {
 	return slices.DeleteFunc(slices.Clone(runs), func(e *entry) bool { return !e.run.Visible.Contains(g) })
 }
 
-// deltaAfterAnchor finds the newest run that both lists have, and returns the runs after it. ok is
-// false if the lists have no run in common and the old list is not empty.
+// deltaAfterAnchor returns the difference between the run lists old and now. The anchor is the
+// newest run that both lists have. The runs after the anchor in the old list count as removed, and
+// those after it in the new list count as added. If the old list is empty, all runs of the new list
+// count as added. In any other case without an anchor, ok is false.
 func deltaAfterAnchor(old, now []*entry) (d delta, ok bool) {
 	for j, anchor := range slices.Backward(now) {
 		if i := slices.IndexFunc(old, func(e *entry) bool { return sameRun(e, anchor) }); i >= 0 {
@@ -106,15 +112,14 @@ func deltaAfterAnchor(old, now []*entry) (d delta, ok bool) {
 // value is in old runs that it does not read.
 var errRolledBack = errors.New("the old job has gone back to an older checkpoint")
 
-// applyDelta updates a preloaded table, the parameter store, from an old run list to a new one.
-// Both sources cover only the runs that follow the anchor, which is the newest run that the two
-// lists have in common. The source named removed yields the entries of those runs in the old list,
-// and the table already contains their effects. The source named added yields the entries of those
-// runs in the new list.
+// applyDelta updates a preloaded table (the parameter store) from an old run list to a new one. It
+// reads only the runs after the anchor, which is the newest run that both lists have. The parameter
+// removed yields the entries of the old list's runs after the anchor. The table already contains
+// those changes. The parameter added yields the entries of the new list's runs after the anchor.
 //
 // The running job has usually merged the removed runs into the added runs, so the added runs have
-// an entry for every key of the removed runs. If the added runs lack a change that the removed runs
-// have, applyDelta returns errRolledBack.
+// an entry for every key of the removed runs. If a change in the removed runs is missing from the
+// added runs, applyDelta returns errRolledBack.
 func applyDelta(ctx context.Context, store *table.Store, removed, added run.Source) error {
 	was, more := removed.Next()
 	err := run.Each(ctx, added, func(e run.Entry) error {

@@ -52,11 +52,13 @@
 // Each cut adds a run, and each run slows down reads and restores. A rebase therefore merges runs
 // in the background (rebase.go). It merges only adjacent runs. Run 2 must hide the entries of run
 // 1, and must be hidden by those of run 3, so a merge of only runs 1 and 3 would fit neither before
-// nor after run 2. If the rebase falls behind, Finish itself merges the newest runs, which are
-// small, so that an ack lists at most maxOverlap runs for a key (List.mergeNewest). There are two
-// exceptions to that limit. The ack of the checkpoint with which the job stops may list more runs
-// (Backend.FreezeLast). So may any ack while some runs can't be merged because they are pinned or
-// lost (both are explained below).
+// nor after run 2.
+//
+// The overlap of the list in an ack is normally at most maxOverlap. If the rebase falls behind,
+// Finish keeps to that limit by merging the newest runs, which are small (List.mergeNewest). An ack
+// may exceed the limit in two cases. The first is the checkpoint with which the job stops
+// (Backend.FreezeLast). The second is that some runs can't be merged because they are pinned (see
+// "Restoring") or lost (see "Damaged runs").
 //
 // Each object in the storage costs a request, so the small files that the subtasks of a worker
 // write for a checkpoint are combined into larger objects, called packs (packing.go, packer.go).
@@ -101,10 +103,11 @@
 // Backend.Restore puts the restored runs into the list by reference, so that later acks refer to
 // the same objects in the store. If the runs are small, or if there is no cold tier, Restore loads
 // their entries into memory. Otherwise it only attaches their files, which makes the files readable
-// for the cold tier (attach.go). An entry is then read when a record needs it, so the subtask
-// starts quickly whatever the size of its state. Attaching is slow only for a run that was written
-// without a cold tier. Restore rewrites all of such a run before it returns, unless a Preloader has
-// done so.
+// for the cold tier (attach.go). An entry is then read when a record needs it. The subtask
+// therefore starts quickly whatever the size of its state, provided that the runs were written by a
+// job with a cold tier. A run that was written without a cold tier must first be rewritten
+// completely. Restore does that slow work before it returns, unless a Preloader has already done
+// it.
 //
 // After the files have been attached, Advance loads the timers, the earliest first. It then loads
 // the other entries, while memory is below four fifths of the table's limit.
@@ -132,11 +135,13 @@
 //
 // After a restore, each run with a file that was not fetched is verified slowly in the background
 // (List.VerifyInBackground). If that verification or a merge finds a damaged run, the coordinator
-// is told, and no further ack lists the run (damage.go). If a checkpoint with the damaged run
-// completed, it would subsume an older checkpoint that may be intact. If the cold tier has not been
-// opened, all entries are in memory, so the next cut is full and replaces the list. If the cold
-// tier is open, the attempt fails. The attempt also fails if the cold tier itself reads a damaged
-// block. After such a failure, Backend.FindDamage names the damaged file for the coordinator.
+// is told, and no further ack lists the run (damage.go). Otherwise a checkpoint with the damaged
+// run could complete, and would subsume an older checkpoint that may be intact.
+//
+// What happens next depends on the cold tier. If the cold tier has not been opened, all entries are
+// in memory, so the next cut is full and replaces the list. If the cold tier is open, the attempt
+// fails. The attempt also fails if the cold tier itself reads a damaged block. After such a
+// failure, Backend.FindDamage names the damaged file for the coordinator.
 //
 // A run may also be damaged later, in the checkpoint storage. The coordinator finds such damage and
 // requests a repair (repair.go), and the run is then called lost. If all entries are in memory, the

@@ -10,13 +10,15 @@ import (
 // with the files of the smallest run first. Only the first file in the queue may request pieces,
 // which are ranges of pieceSize bytes. The zero value is ready to use.
 //
-// The order speeds up the reads of the cold tier. While a run is still in the store and has no
-// Bloom filter, reading any key costs one read in the store for that run. Most runs are small, so
-// downloading the small runs first soon ends most of those reads. If all files shared the
-// bandwidth, none would arrive until near the end.
+// This order speeds up the cold tier's key lookups during the download. Each lookup costs one
+// request to the store for every run that has no Bloom filter and has not been downloaded yet. Most
+// runs are small, so downloading the small runs first removes most of these requests early. If all
+// files shared the bandwidth, no file would be complete until the whole download was nearly over.
 type downloadOrder struct {
-	mu      sync.Mutex
-	queue   []*fetch      // the fetches with pieces left to request; only the first may request them
+	mu sync.Mutex
+	// The field queue has the fetches that have not yet requested all pieces of their files from the
+	// store. Only the first fetch in the queue may send requests.
+	queue   []*fetch
 	changed chan struct{} // closed when the first fetch leaves the queue; nil if nobody waits
 }
 
@@ -31,7 +33,8 @@ func (o *downloadOrder) join(f *fetch) {
 	o.queue = slices.Insert(o.queue, i, f)
 }
 
-// leave removes f, which has requested its last piece or has failed.
+// leave removes the fetch f from the queue, so that the next fetch can download. It is called when
+// f has sent its last download request, or has failed.
 func (o *downloadOrder) leave(f *fetch) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -5,22 +5,24 @@ import (
 	"context"
 )
 
-// defaultLoadLimit is the default of Options.LoadLimit. Runs of this size have about 0.1 to 0.5
-// million entries, which load in at most 0.3 s (345 to 540 ns each). Larger runs are left to the
-// cold tier instead. Attaching their files takes milliseconds whatever their size, unless the runs
-// were written without a cold tier and must be rewritten.
+// defaultLoadLimit is the default of Options.LoadLimit. Restored runs with this total size have
+// about 0.1 to 0.5 million entries. Loading these entries takes at most 0.3 s (345 to 540 ns per
+// entry). If the total is larger, Restore only attaches the files to the cold tier. Attaching takes
+// milliseconds whatever the size, unless the runs were written without a cold tier and must be
+// rewritten.
 const defaultLoadLimit = 8 << 20
 
-// bytesInMemory estimates how much larger an entry is in the table than in a run. An entry of 16
-// bytes in a run, where prefixes are compressed, takes about 48 bytes in the table.
+// bytesInMemory is the estimated ratio of an entry's size in the table to its size in a run. An
+// entry that takes 16 bytes in a run, where prefixes are compressed, takes about 48 bytes in the
+// table.
 const bytesInMemory = 3
 
-// loadsUpFront decides how Restore treats restored runs whose total size is the parameter bytes. It
-// returns true if Restore should load their entries into memory, and false if Restore should leave
-// the entries to the cold tier.
+// loadsUpFront reports whether Restore should load the entries of the restored runs into memory,
+// instead of leaving them to the cold tier. The parameter bytes is the total size of those runs.
 func (b *Backend) loadsUpFront(bytes int64) bool {
-	// The subtasks of a worker share a pool of memory. Only this subtask's guaranteed share of the
-	// pool counts here, because all subtasks load at the same time.
+	// Compare the size of the state with this subtask's guaranteed share of the worker's memory pool.
+	// The subtask can't rely on more than that share, because all subtasks of the worker load their
+	// state at the same time.
 	budget := b.store.Share()
 	return b.cold == nil || bytes <= cmp.Or(b.loadLimit, defaultLoadLimit) && (budget == 0 || bytes*bytesInMemory <= budget)
 }
@@ -35,13 +37,13 @@ func (b *Backend) overBudget() bool {
 
 // Full reports whether memory is so full that records must wait until the oldest pending cut has
 // been written to the local disk. While a cut is being written, dirty entries can't be evicted
-// (I38), so memory would otherwise keep growing. Full is always false without a cold tier, and
-// while frozen entries are still being copied.
+// (I38), so memory would otherwise keep growing. Full is always false without a cold tier. It is
+// also false while frozen entries are still being copied.
 //
-// The memory that counts is that of the table and of the copies of its frozen entries. A cut that
-// copies all entries of a full table takes twice the table's limit (table.Store.Limit), and must
-// not make records wait by itself. So records wait only above twice the limit plus a quarter of the
-// budget.
+// Full counts the memory of the table plus the copies of its frozen entries. If the table is at its
+// limit (table.Store.Limit) and a cut copies all entries, that sum is twice the limit. Such a cut
+// alone must not make records wait. The threshold is therefore twice the limit, plus a margin of a
+// quarter of the memory budget.
 func (b *Backend) Full() bool {
 	budget := b.store.Budget()
 	return b.cold != nil && budget > 0 && b.store.Busy() && !b.store.Copying() && b.store.Memory()+b.store.Copies() > b.store.Limit()*2+budget/4
@@ -63,8 +65,8 @@ func (b *Backend) hasRoom() bool {
 	return b.evictedTo == 0 && (limit == 0 || memory < limit/5*4)
 }
 
-// load loads about loadSlice of the entries that only the cold tier has, provided that the table
-// has room for them.
+// load refills the table with some of the entries that only the cold tier has. One call loads about
+// loadSlice entries. It loads none if the table has no room for them (hasRoom).
 func (b *Backend) load() (more bool, err error) {
 	if !b.hasRoom() {
 		return false, nil
@@ -72,7 +74,8 @@ func (b *Backend) load() (more bool, err error) {
 	return b.store.LoadSpilled(loadSlice)
 }
 
-// evict frees the memory of the next bundles.
+// evict frees memory by evicting one or more bundles. It begins with the bundle at b.hand, the hand
+// of the clock algorithm, and advances the hand.
 func (b *Backend) evict() error {
 	ctx := context.Background()
 	if !b.cold.IsOpen() {

@@ -29,8 +29,8 @@ const (
 	expiryPause = 10
 	// expirySlice is the maximum number of entries in a slice, which then takes about 0.5 ms.
 	expirySlice = 2048
-	// expiryRests makes the search in the cold tier pause longer between two rounds than the table's
-	// search in memory does (table.Store.Rest), by this factor.
+	// expiryRests sets the pause between two rounds of the search in the cold tier. The pause is a
+	// multiple of table.Store.Rest, which is the pause of the table's own search in memory.
 	expiryRests = 2
 )
 

@@ -6,19 +6,22 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// expired returns a function that tells a merge which entries it may drop, because they had expired
-// at the time of the last cut. The result is nil if no state has a TTL. It is also nil unless the
-// merge includes the oldest run (the parameter oldest), because dropping an entry could uncover an
-// older value of its key.
+// expired returns a filter with which a merge drops expired entries. The filter reports whether an
+// entry had expired at the time of the last cut. The parameter oldest says whether the merge
+// includes the oldest run. If it does not, expired returns nil, because dropping an entry could
+// uncover a value of the same key in an older run. expired also returns nil if no state has a TTL.
 //
-// A merge never drops the value of a list state; tombstones remove those instead. Elements may have
-// been appended to the list while the program had no TTL for it. These elements may be in a newer
-// run, and would remain without the beginning of their list.
+// The filter never drops an entry of a list state; only tombstones remove such entries. The reason
+// is that a newer run may have elements that were appended to the entry while the state had no TTL.
+// If the merge dropped the entry, those elements would remain without the elements that precede
+// them.
 func (l *List) expired(oldest bool) func(e run.Entry) bool {
 	if !oldest || l.states == nil {
 		return nil
 	}
-	var until map[statebackend.StateID]int64 // entries written until this time have expired
+	// The map has a cutoff time for each state whose entries may be dropped. An entry has expired if
+	// it was written at or before the cutoff time of its state.
+	var until map[statebackend.StateID]int64
 	for _, d := range l.states() {
 		if d.TTL.Millis > 0 && d.Kind != metapb.StateKind_STATE_KIND_LIST {
 			if until == nil {

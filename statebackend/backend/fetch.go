@@ -14,10 +14,11 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// A fetch brings the part of a restored file that a subtask needs to the local disk. It takes that
-// part from the cache if the cache has an intact copy (cached.go). Otherwise it downloads the part
-// from the store, several byte ranges at a time. The diagram shows the states of a fetch. The
-// states "closed" and "open" say whether the fetch has the file in the store open.
+// A fetch copies a part of a restored file to the local disk, namely the part that the subtask
+// needs. If the cache has an intact copy, the fetch uses that copy (cached.go). Otherwise it
+// downloads the part from the store, several byte ranges at a time. The diagram shows the states of
+// a fetch. In the state "open" the fetch has an open reader of the file in the store, and in the
+// state "closed" it has none.
 //
 //	cached ──── verified ─────────────────────────────┐
 //	   │ damaged                                      ▼
@@ -44,9 +45,9 @@ type fetch struct {
 	// false only with mu locked.
 	cached atomic.Bool
 	copy   openFile // the cached copy, opened for reading
-	// remote reads the file in the store, and is nil while that file is not open. While remote is not
-	// nil, the download is incomplete. Only the tail of the local file has then been verified, so all
-	// other blocks must be read from the store.
+	// remote is the reader of the file in the store, or nil if that file is not open. The file is open
+	// only while the download is incomplete. During that time only the tail of the local file is
+	// verified, so all other blocks must be read from the store.
 	remote  objstore.Reader
 	arrived bool
 }
@@ -75,11 +76,13 @@ func (f *fetch) begin(ctx context.Context) error {
 	if f.arrived || f.remote != nil {
 		return nil
 	}
-	if err := os.Remove(f.path); err != nil && !os.IsNotExist(err) { // the path may be a link into the cache, which must not be overwritten
+	// Remove any existing file instead of overwriting it. The path may be a hard link to a file in the
+	// cache, and that file must not change.
+	if err := os.Remove(f.path); err != nil && !os.IsNotExist(err) {
 		return err
 	}
 	r, tail, err := f.part.Open(ctx, f.store)
-	if errors.Is(err, statebackend.ErrCorrupt) { // try once more, because the fault may be in the transfer
+	if errors.Is(err, statebackend.ErrCorrupt) { // retry once: the stored file may be intact, and only the read corrupt
 		r, tail, err = f.part.Open(ctx, f.store)
 	}
 	if err != nil {
@@ -161,7 +164,9 @@ func (f *fetch) unpack(ctx context.Context) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := os.Remove(f.path); err != nil && !os.IsNotExist(err) { // the path may be a link into the cache, which must not be overwritten
+	// The path may be a hard link to a file in the cache. Remove the link first, so that the write
+	// below does not overwrite the cached file.
+	if err := os.Remove(f.path); err != nil && !os.IsNotExist(err) {
 		return err
 	}
 	if err := errors.Join(f.closeRemote(), os.WriteFile(f.path, content.Bytes(), 0o644)); err != nil {
@@ -207,8 +212,9 @@ func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.F
 				if err != nil {
 					cancel(err)
 				}
-				// If the pool has unused elements, no request is waiting for this buffer. In that case the
-				// buffer is left to the garbage collector, because the next download may be days away.
+				// Put the buffer back into the pool only if the pool is empty, because only then can another
+				// request be waiting for it. Otherwise put back nil, and leave the buffer to the garbage
+				// collector, because the next download may be days away.
 				if len(pieces) > 0 {
 					buf = nil
 				}
@@ -221,9 +227,10 @@ func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.F
 	return context.Cause(ctx)
 }
 
-// readAt reads from the file while the needed part of it has not arrived. It reads blocks from the
-// store, and the tail from the local file. Once the part has arrived, readAt reads nothing and
-// returns true for arrived, and the caller reads the local file instead.
+// readAt serves reads until the needed part of the file has arrived on the local disk. It reads
+// data blocks from the store, and the tail from the local file. Once the part has arrived, readAt
+// reads nothing and sets the result arrived to true. The caller must then read the local file
+// itself.
 func (f *fetch) readAt(p []byte, off int64) (n int, arrived bool, err error) {
 	for f.mu.RLock(); !f.arrived && f.remote == nil; f.mu.RLock() {
 		f.mu.RUnlock()
@@ -265,8 +272,9 @@ func (f *fetch) onLocal(flags int, use func(*os.File) error) error {
 	return errors.Join(use(file), file.Close())
 }
 
-// sized is an objstore.Reader of a local file, which reports the given size without checking it. A
-// file that is shorter than that size is still detected, because reading its tail fails.
+// sized adapts a local file to objstore.Reader. Its method Size returns the field size, and does
+// not check the file's actual length. A truncated file is still detected, because reading its tail
+// fails.
 type sized struct {
 	*os.File
 	size int64

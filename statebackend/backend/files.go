@@ -21,17 +21,20 @@ import (
 // folder.
 const folder = "shared"
 
-// coldBlock is the block size of runs for a cold tier, which reads a block for each key. Smaller
-// blocks showed no gain, and their index takes more memory.
+// coldBlock is the block size, in bytes, of the runs that are written for a cold tier. The size is
+// small because the cold tier reads a whole block to look up one key. Even smaller blocks showed no
+// gain, and they need a larger index in memory.
 const coldBlock = 4 << 10
 
-// seekable is a suffix for the IDs of runs. It marks a plain run that a cold tier can read without
-// rewriting it. The plain files of such a run have small blocks, and no long keys or values. At the
-// first long key or value, the writer continues the run with SSTables (run.Options.ChunkLong). The
-// suffix is stored in checkpoints as a part of the ID, so it must not change.
+// seekable is the suffix of a run's ID that says that a cold tier can read the run without
+// rewriting it, although the run was written in the plain format. The plain files of such a run
+// have small blocks. They also have no long keys or values, because the writer switches to SSTables
+// at the first such key or value (see run.Options.ChunkLong). The suffix is stored in checkpoints
+// as a part of the ID, so it must not change.
 const seekable = "s"
 
-// needsRewrite reports whether r was written without a cold tier, and must be rewritten for one.
+// needsRewrite reports whether r must be rewritten before a cold tier can read it. That is true of
+// a plain run that was written by a job without a cold tier.
 func needsRewrite(r run.Run) bool { return r.Plain && !strings.HasSuffix(r.ID, seekable) }
 
 // nextRun returns the options for writing a new run. The parameter inline is a size in bytes. A run
@@ -40,9 +43,10 @@ func needsRewrite(r run.Run) bool { return r.Plain && !strings.HasSuffix(r.ID, s
 // While all entries are in memory, the run is written in the plain format, because writing SSTables
 // takes twice as long and few of these runs are ever read.
 //
-// The exception is a job that has a cold tier and keeps its checkpoints in the JobManager's memory.
-// Its run must be a single file, but with a cold tier a plain run begins a second file at the first
-// long key or value. Such a job always writes an SSTable.
+// However, a job always writes SSTables if it has a cold tier and keeps its checkpoints in the
+// JobManager's memory. Each run of such a job must be a single file. The plain format can't
+// guarantee that: in a job with a cold tier, a plain run begins a second file at the first long key
+// or value.
 func (l *List) nextRun(inline int64) run.Options {
 	o := run.Options{ID: l.name(), Dir: l.o.Dir, FS: l.o.FS, Folder: folder, InlineLimit: int(inline), Attempt: l.o.Attempt, Schemas: l.schemas, Away: objstore.Away(l.o.Store)}
 	o.Plain, o.Timers = true, l.timerStates()
@@ -123,8 +127,9 @@ func (l *List) Read(ctx context.Context, f func(key, value []byte) error) error 
 	return l.each(ctx, l.copyEntries(), true, func(e run.Entry) error { return f(e.Key, e.Value) })
 }
 
-// each merges the runs, which are ordered oldest first, and calls f for each entry in the subtask's
-// key groups. If drop is set, it skips deleted keys; see run.Merge.
+// each calls f for every merged entry of the given runs that lies in the subtask's key groups. The
+// parameter entries lists the runs, oldest first. If the parameter drop is true, deleted keys are
+// skipped; see run.Merge.
 func (l *List) each(ctx context.Context, entries []*entry, drop bool, f func(e run.Entry) error) error {
 	m := l.merged(ctx, entries, l.o.Range, drop)
 	return errors.Join(run.Each(ctx, m, f), m.Close())
@@ -195,9 +200,9 @@ func (l *List) localFile(f run.File) objstore.LocalFile {
 	return objstore.LocalFile{Path: filepath.Join(l.o.Dir, f.Base()), Sum: f.Sum}
 }
 
-// storeFile uploads one file. No other attempt uses the file's name. So if the object already
-// exists, it was written by an earlier upload of this file whose result was unknown, and it counts
-// as stored if it has the right size (I4).
+// storeFile uploads one file. If the object already exists and has the right size, the upload
+// counts as successful (I4). That is safe because no other attempt uses the file's name. The object
+// must therefore come from an earlier upload of this file whose result was unknown.
 func (l *List) storeFile(ctx context.Context, f run.File) error {
 	err := objstore.Import(ctx, l.o.Store, l.localFile(f), f.Name)
 	if errors.Is(err, objstore.ErrUnknown) || errors.Is(err, objstore.ErrExists) {

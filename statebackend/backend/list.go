@@ -42,10 +42,10 @@ type ListOptions struct {
 	// InlineLimit is the size in bytes up to which a run is sent inside the ack, instead of being
 	// uploaded as a file. 0 means that no run is sent inside the ack.
 	InlineLimit int64
-	// MemoryLimit is not 0 only for a job that keeps its checkpoints in the JobManager's memory. Such
-	// a job merges the whole list into one run inside the ack, and writes nothing to Store.
-	// MemoryLimit is the maximum size in bytes of each declared state. A state that exceeds it fails
-	// the snapshot with ErrTooLarge.
+	// MemoryLimit is the maximum size in bytes of each declared state, for a job that keeps its
+	// checkpoints in the JobManager's memory. It is 0 for all other jobs. If MemoryLimit is set, each
+	// snapshot merges the whole list into one inline run, and nothing is written to Store. If a state
+	// exceeds the limit, the snapshot fails with ErrTooLarge.
 	MemoryLimit int64
 	// Packer combines the small files of the worker's subtasks. If it is nil, each file is uploaded as
 	// an object of its own.
@@ -58,10 +58,12 @@ type ListOptions struct {
 	// Cold says that the cold tier may be opened later, so runs must be written in a format that it
 	// can read; see nextRun.
 	Cold bool
-	// Log receives the errors of background work that do not fail the subtask. It may be nil.
+	// Log receives errors from background work, if those errors do not fail the subtask. Log may be
+	// nil.
 	Log *slog.Logger
-	// OnDamage is called, by any goroutine, when a merge or a background read has found a run of the
-	// list damaged or missing. It must not block, and may be nil.
+	// OnDamage is called when a merge or a background read finds that one of the list's runs is
+	// damaged or missing. The call may come from any goroutine, and must not block. OnDamage may be
+	// nil.
 	OnDamage func(error)
 }
 
@@ -75,17 +77,20 @@ type List struct {
 	// started from another job's snapshot lists runs of both jobs.
 	job string
 
-	// states returns the program's states; set by newCuts.
+	// The function in the field states returns the descriptors of the states that the job's program
+	// has declared. newCuts sets the field.
 	states func() []statebackend.Descriptor
 	now    atomic.Int64 // processing time of the last cut, in ms
 
-	// life is the context of the background goroutines. Close cancels it by calling end.
+	// life is the context of the background goroutines, and the field end is its cancel function.
+	// List.Close cancels the context.
 	life       context.Context
 	end        context.CancelFunc
 	background sync.WaitGroup
-	// uploading counts the uploads that rebases have in progress. It is incremented only with mu
-	// locked, and only while the context List.life has not been cancelled, so that stopUploads waits
-	// for every such upload.
+	// The field uploading lets stopUploads wait for the uploads that rebases have in progress. A
+	// rebase increments the counter only while it holds mu, and only if the list's context (the field
+	// life) has not been cancelled. So no such upload can begin after stopUploads has cancelled that
+	// context.
 	uploading sync.WaitGroup
 	damaged   atomic.Pointer[damage] // known damage, or nil; changed only with mu locked
 	// spilled is true while some entries may be only in the cold tier. New runs are then SSTables with
@@ -94,7 +99,8 @@ type List struct {
 	// behind is true while the merges have fallen behind, that is, while the overlap of the list
 	// exceeds behindOverlap. Merges then stop yielding the CPU to other goroutines; see noteBehind.
 	behind atomic.Bool
-	// downloading is true while the cold tier reads files in a remote store.
+	// downloading is true while restored files are queued for download or are being downloaded.
+	// Meanwhile the cold tier reads those files in the remote store.
 	downloading atomic.Bool
 	remaining   atomic.Int64 // bytes of those remote files that are still to be downloaded
 	// unthrottle closes the channel unthrottled, and thereby lets the verification of cached files run
@@ -107,12 +113,14 @@ type List struct {
 	// preloader has read, and the runs that the preloader has rewritten as SSTables.
 	preloader *Preloader
 	cold      Cold
-	version   atomic.Uint64  // counts the changes of mu.entries
-	removing  sync.WaitGroup // goroutines that remove files which the cold tier has read
+	version   atomic.Uint64 // counts the changes of mu.entries
+	// The field removing counts the goroutines that remove the cold tier's local files of runs that
+	// have left the list (Cold.follow). Close waits for these goroutines.
+	removing sync.WaitGroup
 
-	// foreign has the stores of the runs that were restored from other jobs, by entry.base. Each store
-	// is opened by its first read, and closed by Close. The embedded mutex comes last in the lock
-	// order, so no other mutex of the list may be locked while it is held.
+	// foreign has the stores of other jobs from which runs were restored. The key of the map is the
+	// store's location (entry.base). A store is opened when it is first read, and List.Close closes
+	// it. No other mutex of the list may be locked while the embedded mutex is held.
 	foreign struct {
 		sync.Mutex
 		stores map[string]objstore.Store
@@ -120,19 +128,19 @@ type List struct {
 
 	// A goroutine that needs more than one of the following three mutexes must lock them in the order
 	// of their declaration.
-	finish sync.Mutex // held by the running Finish
+	finish sync.Mutex // held by Snapshot.Finish after its wait for the previous cut
 	change sync.Mutex // held while runs are removed from the list, and while an ack is made
 	mu     struct {
 		sync.Mutex
 		entries []*entry // oldest first
 		counter int      // number of run names that have been assigned
-		// cut is the last run of the list that belongs to the newest snapshot, or nil if that snapshot
-		// has no runs. The runs after it have changes from after the barrier. If the run is merged, cut
-		// moves to the result of the merge.
+		// cut marks the position of the newest snapshot's barrier in the list. It points to the last run
+		// of that snapshot, and is nil if the snapshot has no runs. All later runs have changes from
+		// after the barrier. If a merge replaces the marked run, cut points to the result of that merge.
 		cut *entry
-		// listing is true while the ack of the newest snapshot is being prepared. The runs that follow
-		// mu.cut in the list are then eviction runs with changes from after the barrier, which must stay
-		// out of the ack.
+		// The field listing keeps changes from after the barrier out of the ack. It is true while the ack
+		// of the newest snapshot is being prepared. During that time, all runs after mu.cut are eviction
+		// runs with such changes, and the ack must not list them.
 		listing bool
 		rebase  *rebase  // the rebase that was started last
 		merging *merging // the runs that the rebase is merging, or nil
@@ -154,9 +162,9 @@ type entry struct {
 	base  string
 	local bool // the files are in ListOptions.Dir
 	own   bool // this attempt has written the run; false for a restored run
-	// copy is a local copy of a restored run, or nil. If it is set, merges read the copy instead of
-	// the files in the checkpoint storage. List.setCopy sets it after a download, and List.preferLinks
-	// for a run of another job.
+	// copy is a local copy of a restored run, or nil. Merges read this copy, if there is one, instead
+	// of the files in the checkpoint storage. List.setCopy assigns the field after the run has been
+	// fetched or rewritten. List.preferLinks assigns it if the run belongs to another job.
 	copy atomic.Pointer[entry]
 
 	// The following fields are guarded by List.mu.
@@ -164,9 +172,12 @@ type entry struct {
 	// The field cold has the run's files as the cold tier reads them. It is set once, when the cold
 	// tier begins to read the run. From then on the cold tier is responsible for removing the local
 	// files.
-	cold     []*coldFile
-	left     bool   // the run has left the list
-	pinned   bool   // the cold tier may read the run in its store, so acks must keep listing it
+	cold []*coldFile
+	left bool // the run has left the list
+	// pinned is set while the run's fetched files have not all been downloaded and verified. Until
+	// then the cold tier may have to read those files in the checkpoint storage. Acks must therefore
+	// keep listing the run, or the coordinator would delete the files.
+	pinned   bool
 	stored   bool   // all files of the run are in the store, or the run is inline
 	firstAck uint64 // the first checkpoint whose ack has listed the run, or 0
 	// unverified is set for a restored run that an earlier attempt of this job has written, as long as
@@ -177,9 +188,10 @@ type entry struct {
 
 	// Guarded by List.change.
 	places []place // where this list has uploaded each file, by the file's number
-	acks   int     // number of acks that listed the run
-	// unrepaired is the error of the last try to write this lost run again, or nil if no try has
-	// failed. triedAt is the time of that try.
+	acks   int     // number of acks that have listed the run; see packAcks
+	// unrepaired is set only for a lost run that could not be repaired. It is the error with which the
+	// most recent rewrite of the run has failed (see List.rewriteLost). The field triedAt is the time
+	// of that failure.
 	unrepaired error
 	triedAt    time.Time
 }
@@ -210,20 +222,21 @@ func newList(o ListOptions) (*List, error) {
 	return l, nil
 }
 
-// jobOf returns a hash of the location of a job's checkpoint folder. It distinguishes the names of
-// runs of different jobs.
+// jobOf returns a hash of the location of a job's checkpoint folder. The hash is a part of the name
+// of each run, so that different jobs never give their runs the same name.
 func jobOf(s objstore.Store) string {
 	sum := xxh3.HashString128(s.URL()).Bytes()
 	return fmt.Sprintf("%x", sum[:6])
 }
 
-// Restore sets the list to the runs that the old subtasks have listed in the restored snapshot. It
-// copies no file, and restricts each run to the key groups that this subtask takes over.
+// Restore fills the list with the runs of a restored snapshot. The parameter from has the old
+// lists, that is, the run lists of the subtasks that wrote the snapshot. Restore copies no file,
+// and restricts each run to the key groups that this subtask takes over.
 //
-// After a rescale the runs come from several old lists. Those lists have no keys in common, so
-// their runs may be interleaved in any way that keeps the order within each old list. Restore puts
-// the large runs first and the small ones last. The reason is that only adjacent runs can be
-// merged, so the runs at the end of the list are the ones that are merged with the next cuts.
+// After a rescale there may be several old lists. They have no keys in common, so their runs may be
+// interleaved in any way that keeps the order within each old list. The next cuts are appended to
+// the list, and only adjacent runs can be merged. Restore therefore puts the small runs last, so
+// that those cuts are merged with small runs instead of large ones.
 //
 // To get this order, Restore gives each run a weight, which is the run's size plus the sizes of the
 // newer runs in its old list. It then sorts by descending weight. An older run weighs at least as
@@ -236,7 +249,9 @@ func (l *List) Restore(from []statebackend.Restored) error {
 	return err
 }
 
-// restoredRuns returns the list that Restore gives a subtask with these key groups.
+// restoredRuns builds the run list of a subtask from the restored run lists. It clips each run to
+// the subtask's key groups (the parameter groups), and orders the runs as described at
+// List.Restore.
 func restoredRuns(from []statebackend.Restored, groups stream.KeyGroupRange) (entries []*entry, _ error) {
 	weight := map[*entry]int64{}
 	for _, old := range from {
@@ -290,16 +305,17 @@ func (l *List) add(ctx context.Context, c *table.Cut) error {
 	}
 	l.spilled.Store(true)
 	o := l.nextRun(0)
-	// The run is neither synced nor compressed. Records wait while it is written, and it is usually
-	// merged before any snapshot lists it.
+	// Write the run without fsync or compression, because the processing of records is blocked until
+	// the write ends. Besides, an eviction run is usually merged into another run before any snapshot
+	// lists it.
 	o.Unsynced, o.Compression = true, run.NoCompression
 	e, err := write(ctx, o, func(w *run.Writer) error { return c.Encode(w) })
 	if err != nil {
 		return fmt.Errorf("write an eviction run: %w", err)
 	}
 	if l.append(e) >= planEvery {
-		// Usually Snapshot.Finish starts the rebases. Without this call, a job that takes no periodic
-		// checkpoints would never start a rebase.
+		// Eviction runs must be merged even in a job that takes no periodic checkpoints. Such a job can't
+		// rely on Snapshot.Finish, which usually starts the rebases.
 		l.startRebase()
 	}
 	return nil
@@ -318,14 +334,15 @@ func (l *List) append(e *entry) int {
 	return len(l.mu.entries) - l.mu.planned
 }
 
-// place adds e, the run of the snapshot s, to the run list. The run e replaces the runs in old, or
-// is appended if old is empty. For an empty cut, e is nil. place also records in mu.cut the last
-// run that the ack of s may list, and makes s durable.
+// place adds e, the run of the snapshot s, to the run list, and marks s as durable. The run e
+// replaces the runs in old, or is appended if old is empty. For an empty cut, e is nil. place also
+// records in mu.cut the last run that the ack of s may list.
 //
 // The run list and the phase of s change together, while mu is held, so that Cuts.Resolve sees both
-// changes or neither. That matters for a list state, whose appended elements move from the table to
-// the new run. If only the cold tier knew of the move, a read would return these elements twice. If
-// only the table knew, a read would miss them.
+// changes or neither. That matters for keyed state whose value is a list, because the elements that
+// were appended to such a value move from the table to the new run. If the cold tier read the new
+// run while the table still had these elements, a read would return them twice. If the table
+// dropped the elements before the cold tier read the new run, a read would miss them.
 func (l *List) place(old []*entry, e *entry, s *Snapshot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -343,9 +360,9 @@ func (l *List) place(old []*entry, e *entry, s *Snapshot) {
 	s.resolve(Durable)
 }
 
-// endListing records that the ack of the newest snapshot is no longer being prepared. The
-// preparation begins in List.place. While it lasts, a rebase must not merge runs from before the
-// snapshot's barrier with runs from after it. After endListing, a rebase may do so.
+// endListing records that the preparation of the newest snapshot's ack has ended, which lifts a
+// restriction on rebases. From List.place until endListing, a rebase must not merge runs from
+// before the snapshot's barrier with runs from after the barrier.
 func (l *List) endListing() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -377,7 +394,7 @@ func (l *List) replace(old []*entry, fresh *entry) {
 	l.replaceLocked(old, fresh)
 }
 
-// replaceLocked is replace for callers that have locked mu.
+// replaceLocked is like List.replace, but the caller must hold mu.
 func (l *List) replaceLocked(old []*entry, fresh *entry) {
 	i := slices.Index(l.mu.entries, old[0])
 	if i < 0 || !slices.Equal(l.mu.entries[i:i+len(old)], old) {
@@ -403,8 +420,9 @@ func (l *List) replaceLocked(old []*entry, fresh *entry) {
 	l.version.Add(1)
 }
 
-// removeLocal removes the local files of runs that have left the list, unless the cold tier reads
-// them. Files that cannot be removed now are removed with the folder.
+// removeLocal removes the local files of runs that have left the list. It skips the runs that the
+// cold tier reads, because the cold tier removes their files itself. If a file can't be removed
+// now, it is removed later, together with the list's folder.
 func (l *List) removeLocal(old []*entry) error {
 	l.mu.Lock()
 	old = slices.DeleteFunc(slices.Clone(old), func(e *entry) bool { return e.cold != nil })
@@ -429,8 +447,9 @@ func (l *List) removeFiles(e *entry) error {
 	return errors.Join(errs...)
 }
 
-// Close ends the background goroutines and closes the stores of other jobs. ListOptions.Dir stays,
-// and the caller removes it.
+// Close ends the list's background goroutines. It also closes the stores that the list has opened
+// to read the runs of other jobs. Close does not remove the folder ListOptions.Dir, so the caller
+// must remove it.
 func (l *List) Close() error {
 	l.end()
 	l.background.Wait()

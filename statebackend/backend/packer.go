@@ -33,11 +33,12 @@ type Packer struct {
 
 	mu      sync.Mutex
 	packing packing // guarded by mu
-	counter int     // guarded by mu: packs named so far
+	counter int     // number of pack names assigned so far; guarded by mu
 }
 
-// NewPacker returns the packer of one worker for an attempt. The worker's number becomes a part of
-// the names of packs, so it must be unique within the attempt.
+// NewPacker returns a Packer for one worker to use during one attempt. The parameter worker is the
+// worker's number, which becomes a part of each pack's name. No two workers of an attempt may
+// therefore have the same number.
 func NewPacker(store objstore.Store, attempt string, worker uint64) *Packer {
 	return &Packer{Linger: packLinger, store: store, name: fmt.Sprintf("%s/%s-%s-w%d", folder, jobOf(store), attempt, worker)}
 }
@@ -48,15 +49,16 @@ type handover struct {
 	size  int64
 
 	done chan struct{} // closed when the pack has been stored, or has failed
-	// The fields places and err are valid once the channel done is closed. The field places has the
-	// position of each of the files in the pack. A pack that would have only one file is not written.
-	// In that case both fields stay empty, and the subtask uploads the file as an object of its own.
+	// The field places has the position in the pack of each of the subtask's files. The fields places
+	// and err may be read only after the channel done has been closed. Both stay nil if the pack would
+	// have only one file. Such a pack is not written, and the subtask uploads the file as an object of
+	// its own.
 	places []place
 	err    error
 
 	// Guarded by Packer.mu.
 	gone bool      // the subtask has stopped waiting for the pack
-	pack *fullPack // nil until the pack accepts no more files and is to be written
+	pack *fullPack // the pack with these files; nil while it still accepts files
 }
 
 // place is the position of a file in the store.
@@ -67,7 +69,8 @@ type place struct {
 	offset, pack int64
 }
 
-// fullPack is a pack that accepts no more files, whatever its size, and is being uploaded.
+// fullPack is a pack that accepts no more files and is being uploaded. Despite the name, the pack
+// need not have reached a size limit.
 type fullPack struct {
 	name  string
 	parts []*handover
@@ -77,10 +80,10 @@ type fullPack struct {
 	cancel  context.CancelFunc
 }
 
-// member represents one subtask while the Packer collects the files for one checkpoint. The subtask
-// becomes a member when it freezes its cut. It stays one until it hands over its small files, or
-// reports by calling leave that it has none. A list without a Packer uses a nil member, which packs
-// nothing.
+// A member represents a subtask whose small files the Packer is waiting for, for one checkpoint.
+// The subtask becomes a member when it freezes its cut. The membership ends when the subtask calls
+// the method handOver with its small files, or the method leave if it has no such files. A list
+// without a Packer uses a nil member, which packs nothing.
 type member struct {
 	p  *Packer
 	id stream.CheckpointID
@@ -155,9 +158,9 @@ func (p *Packer) expire() {
 	}
 }
 
-// wait waits until the pack with the files of h has been stored, and returns the places of those
-// files. If no pack is written because it would have only one file, wait returns no places and no
-// error, and the caller must upload that file.
+// wait blocks until the pack that contains the files of h has been stored, and returns the position
+// of each file in the pack. A pack with only one file is never written. In that case wait returns
+// nil and no error, and the caller must upload its file as a separate object.
 func (h *handover) wait(ctx context.Context, p *Packer) ([]place, error) {
 	select {
 	case <-h.done:
@@ -188,10 +191,11 @@ func (p *Packer) abandon(h *handover) {
 	}
 }
 
-// write combines the files of the given handovers into one pack, and starts to upload it. The
-// upload runs in a goroutine of its own, so that a subtask that stops waiting does not end the
-// upload for the others. If the subtasks that still wait have fewer than two files in all, no pack
-// is written. The caller holds mu.
+// write combines the files that several subtasks have handed over into one pack, and starts to
+// upload the pack. Each of these subtasks waits for the upload, but may give up. The upload runs in
+// a goroutine of its own, so that it continues for the other subtasks. The files of a subtask that
+// has already given up are left out. If fewer than two files remain, no pack is written. The caller
+// holds mu.
 func (p *Packer) write(parts []*handover) {
 	f := &fullPack{}
 	files := 0
@@ -219,7 +223,8 @@ func (p *Packer) write(parts []*handover) {
 	}()
 }
 
-// write stores the pack, and closes the parts' done channels.
+// write uploads the pack. It then reports the result to each subtask that has files in the pack, by
+// closing the channel handover.done.
 func (f *fullPack) write(ctx context.Context, store objstore.Store) {
 	var all []io.Reader
 	size := int64(0)
@@ -261,8 +266,8 @@ func readBack(ctx context.Context, store objstore.Store, name string, size int64
 	return errors.Join(cause, r.Close())
 }
 
-// smallFile identifies the file with the number n in the run e. It is mainly used for the small
-// files that go into a pack.
+// smallFile identifies file number n of the run e. The type is named after the small files that go
+// into a pack, but storing.each also uses it for files of any size.
 type smallFile struct {
 	e *entry
 	n int
@@ -323,21 +328,23 @@ func (l *List) storeAll(ctx context.Context, entries []*entry, m *member, st *st
 	for i, at := range places {
 		packed[i].e.places[packed[i].n] = at
 	}
-	// If the pack would have had only one file, no pack was written. This call then uploads that file
-	// as an object of its own.
+	// Upload the small file as an object of its own if no pack was written. A pack is not written if
+	// it would have only one file.
 	return st.each(entries, nil)
 }
 
-// packAcks is the number of acks that may list a file in a pack. After that the file is uploaded
-// again as an object of its own. A subtask whose keys do not change may list a run for ever.
-// Without the limit, such a subtask would keep the whole pack in the store, including the obsolete
-// files of all other subtasks. With the limit, the acks of a worker refer to the packs of at most
-// packAcks checkpoints. Restored runs are an exception: they keep referring to their packs until
-// they are merged.
+// packAcks limits how long a file keeps its pack from being deleted. After this many acks have
+// listed a packed file, the file is uploaded again as an object of its own. The limit does not
+// apply to restored runs, which refer to their packs until they are merged.
+//
+// A subtask whose keys do not change may list a run for ever. Without the limit, that run would
+// keep the whole pack in the store, including the obsolete files of all other subtasks. With the
+// limit, the runs that a worker has written refer to the packs of at most packAcks checkpoints.
 const packAcks = 16
 
-// unpack uploads packed files again, each as an object of its own. It does so for each local run
-// that has been listed in as many acks as the limit packAcks allows. The caller holds List.change.
+// unpack keeps long-lived runs from retaining whole packs in the store. If a local run has been
+// listed in at least packAcks acks, unpack uploads each packed file of that run again, as an object
+// of its own. The caller holds List.change.
 func (l *List) unpack(ctx context.Context, entries []*entry) error {
 	for _, e := range entries {
 		if e.acks < packAcks || !e.local {

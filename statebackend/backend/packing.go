@@ -51,9 +51,9 @@ type openPack struct {
 	due    time.Time // when the pack is closed at the latest; valid only if it has parts
 }
 
-// lostAfter is the number of checkpoints after which an open pack without files is forgotten. Such
-// a pack could otherwise stay for ever, because a subtask that has joined its checkpoint may have
-// failed without calling leave.
+// lostAfter is the number of checkpoints after which an open pack without files is forgotten. A
+// subtask may join a checkpoint and then fail without calling leave. Without this limit, the pack
+// of that checkpoint could wait for the subtask for ever.
 const lostAfter = 64
 
 func (p *packing) of(id stream.CheckpointID) *openPack {
@@ -68,10 +68,11 @@ func (p *packing) of(id stream.CheckpointID) *openPack {
 	return o
 }
 
-// join records that the pack of checkpoint id must wait for one more subtask. It also forgets the
-// packs without files that are more than lostAfter checkpoints older.
+// join records that the pack of checkpoint id must wait for one more subtask. It also forgets old
+// packs that have no files. A pack is old if its checkpoint precedes id by more than lostAfter
+// checkpoints.
 func (p *packing) join(id stream.CheckpointID) {
-	for old, o := range p.open { // the order does not matter
+	for old, o := range p.open { // map order does not affect the result
 		if old+lostAfter < id && len(o.parts) == 0 {
 			delete(p.open, old)
 		}
@@ -88,9 +89,10 @@ func (p *packing) leave(id stream.CheckpointID) (closed []*handover) {
 	return p.closeIf(id, o.absent == 0)
 }
 
-// hand adds h, the files of a subtask that has joined, to the open pack of checkpoint id. If h is
-// the pack's first part, the parameter due becomes the time until which the pack waits for other
-// subtasks. hand returns the packs that are now closed and must be written.
+// hand adds the part h to the open pack of checkpoint id. The part has the files of one subtask,
+// which must have joined that checkpoint. If h is the pack's first part, the time in the parameter
+// due becomes the pack's deadline for further parts. The method returns the packs that are now
+// closed, which the caller must write.
 func (p *packing) hand(id stream.CheckpointID, h *handover, due time.Time) (closed [][]*handover) {
 	o := p.of(id)
 	o.absent = max(0, o.absent-1)
@@ -109,7 +111,8 @@ func (p *packing) hand(id stream.CheckpointID, h *handover, due time.Time) (clos
 	return closed
 }
 
-// expire returns the packs that have waited long enough.
+// expire closes the open packs whose wait for further parts has timed out. It returns the parts of
+// each closed pack, which the caller must write.
 func (p *packing) expire(now time.Time) (closed [][]*handover) {
 	for id, o := range p.open { // the order does not matter
 		if len(o.parts) > 0 && !now.Before(o.due) {

@@ -31,17 +31,19 @@ const (
 	// maxPrefetchBytes is how much of a key range is prefetched from each file. A request of this size
 	// takes no longer than one for a single block.
 	maxPrefetchBytes = 32 << 10
-	// maxPassed limits the number of files from which one key is prefetched. Prefetch goes from the
-	// newest file to the oldest, and stops after this many Bloom filters have matched the key. The
-	// first match usually has the key. But with eight runs, it is a false positive for one key in
-	// fifteen, so the second match is prefetched too.
+	// maxPassed is the number of Bloom filter matches after which Prefetch stops searching for a key.
+	// Prefetch checks the files from the newest to the oldest, and prefetches from each file that may
+	// have the key. The first file whose filter matches usually has the key. But with eight runs, the
+	// first match is a false positive for one key in fifteen, so Prefetch continues to the second
+	// match.
 	//
-	// A file counts only if a match can end the search. So it does not count if it has no Bloom
-	// filter, or if its entries add to older values (run.Index.HasOperands).
+	// Two kinds of files do not count toward the limit, because a read may need older files too. The
+	// first kind has no Bloom filter. The second kind has entries that extend a value in an older run
+	// instead of replacing it (run.Index.HasOperands).
 	maxPassed = 2
-	// maxPrefetched limits the prefetched bytes that one cold tier keeps, even if its memory budget
-	// would allow more. At the highest request rate that maxPrefetches allows, this many bytes arrive
-	// in about three seconds.
+	// maxPrefetched limits the bytes of prefetched blocks that one cold tier keeps, even if its memory
+	// budget would allow more. The value amounts to about three seconds of prefetching with the
+	// maximum number of requests in flight (maxPrefetches).
 	maxPrefetched = 32 << 20
 )
 
@@ -91,7 +93,7 @@ func (c *Cold) Prefetch(key []byte) {
 		}
 		x, err := c.index(f)
 		if err != nil {
-			return // the actual read repeats this and reports the error
+			return // the later read of the key retries c.index and reports the error
 		}
 		if may, _ := r.probe.MayBeIn(x); !may {
 			continue
@@ -140,7 +142,7 @@ func (c *Cold) request(f *coldFile, x *run.Index, lo, hi []byte) (arrived bool) 
 	}
 	from, to, err := x.Extent(lo, hi, maxPrefetchBytes)
 	if err != nil {
-		return true // the actual read repeats this and reports the error
+		return true // skip the prefetch; the later read will report the same error
 	}
 	p, limit := &c.prefetched, min(max(c.cacheLimit(), minCacheBytes), maxPrefetched)
 	p.mu.Lock()

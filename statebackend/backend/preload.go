@@ -21,13 +21,14 @@ import (
 
 // PreloaderOptions configures a Preloader.
 type PreloaderOptions struct {
-	// Runs has the options for the preloader's files. Only the fields Dir, Store, Cache, Range and
-	// Cold are used. Dir must belong to this preloader alone. It must be on the same file system as
-	// the backend's folder, because the restore hard-links the files. The backend must use the same
-	// Cache, or it would not find the files.
+	// The field Runs configures how the preloader downloads and keeps the files of runs. Only its
+	// fields Dir, Store, Cache, Range and Cold are used. Dir must belong to this preloader alone. Dir
+	// must also be on the same file system as the backend's folder, because the restore hard-links the
+	// files. Cache must be the one that the backend uses, or the backend would not find the files.
 	Runs ListOptions
-	// Declare returns an empty table without a cold tier, in which the subtask's states are declared.
-	// If Declare is nil, the preloader loads only files and no entries.
+	// Declare creates the table into which the preloader loads entries. The table must be empty, must
+	// have no cold tier, and must have the subtask's states declared. If Declare is nil, the preloader
+	// loads only files and no entries.
 	Declare func() (*table.Store, error)
 	// Background makes the preloader's downloads give way to all other transfers of the worker. It is
 	// set for a standby copy, because its subtask keeps running on another host and does not wait for
@@ -57,8 +58,8 @@ type Preloader struct {
 	// mutex, so that a context can end the wait for it.
 	turn chan struct{}
 
-	// list has no runs of its own. The preloader uses only its methods, to fetch, read and rewrite
-	// runs. It is nil once the preloader is closed.
+	// The field list provides the methods with which the preloader fetches, reads and rewrites runs.
+	// No run is ever added to this List. The field is nil once the preloader is closed.
 	list  *List
 	table *preloaded // the preloaded entries, or nil
 	// tooLarge is set once the table has exceeded its budget in a job with a cold tier. From then on
@@ -69,13 +70,14 @@ type Preloader struct {
 	unmapped bool
 	taken    bool // a restore has taken the table
 
-	// The field copies may be changed only while both the semaphore turn and mu are held. A restore
-	// reads that field while it holds only mu, so that it does not wait for a running download.
+	// mu lets a restore read p.copies without holding the semaphore p.turn, so that the restore does
+	// not wait for a running download. Code that changes p.copies must hold both p.turn and mu.
 	mu     sync.Mutex
 	copies map[copyID]*runCopy // the local copies of runs, whose files are in Runs.Dir
 }
 
-// preloaded is a table with exactly the entries of some runs.
+// preloaded holds a table that a preloader has filled, together with the runs whose entries it has
+// loaded. The table contains exactly the entries of those runs.
 type preloaded struct {
 	store   *table.Store
 	runs    []*entry
@@ -121,7 +123,8 @@ func (p *Preloader) Prepare(ctx context.Context, from []statebackend.Restored) e
 	return err
 }
 
-// prepare returns the runs of the subtask, and their files that must be downloaded or verified.
+// prepare does the work of Prepare, without taking the lock. It returns the subtask's runs, and the
+// files of those runs that must still be downloaded or verified.
 func (p *Preloader) prepare(from []statebackend.Restored) (runs []*entry, missing []*fileCopy, err error) {
 	if p.list == nil || p.taken {
 		return nil, nil, errors.New("the standby is closed")
@@ -131,7 +134,8 @@ func (p *Preloader) prepare(from []statebackend.Restored) (runs []*entry, missin
 	}
 	missing = p.findFiles(runs)
 	p.countUnread(runs)
-	// The runs that the table was loaded from keep their copies too. They are needed to compute the
+	// Remove the local copies that are no longer needed. Keep the copies of the new checkpoint's runs,
+	// and those of the runs from which the table was loaded. Both sets are needed to compute the
 	// difference between the table and the new checkpoint.
 	var loaded []*entry
 	if p.table != nil {
@@ -141,10 +145,12 @@ func (p *Preloader) prepare(from []statebackend.Restored) (runs []*entry, missin
 	return runs, missing, nil
 }
 
-// Preload loads the state in the given runs, which is the state that Backend.Restore would restore
-// from them. The parameter budget is the memory for the table in bytes, or 0 for no limit. After an
-// error the preloader may have lost its table, but it keeps the files that have arrived. Preload
-// may then be called again.
+// Preload loads state in advance, so that Backend.Restore has less to do. It loads the same state
+// that Backend.Restore would restore from the given runs. The parameter budget is the memory for
+// the table in bytes, or 0 for no limit.
+//
+// After an error, Preload may be called again. The preloader keeps the files that have arrived, but
+// it may have lost its table.
 func (p *Preloader) Preload(ctx context.Context, from []statebackend.Restored, budget int64) error {
 	if err := p.lock(ctx); err != nil {
 		return err

@@ -31,28 +31,30 @@ func copyIDOf(r run.Run) copyID {
 
 // runCopy is the local copy of a run, or as much of it as has arrived.
 type runCopy struct {
-	files     []*fileCopy // the slice does not change
+	files     []*fileCopy // the run's files; the slice is fixed once the runCopy is created
 	rewritten *entry      // the run rewritten as SSTables, or nil; set with Preloader.mu locked
 }
 
-// fileCopy is the local copy of a file. Of its coldFile only the path and the indexes are used.
+// fileCopy is the local copy of one file of a run. It embeds a coldFile, but uses that coldFile
+// only for the file's path and indexes.
 type fileCopy struct {
 	*coldFile
-	// e is the file's run as the latest checkpoint lists it. It is updated with each checkpoint,
-	// because the file may move from a pack to an object of its own.
+	// The field e is the run that the file belongs to, taken from the latest checkpoint. The field is
+	// updated with each checkpoint, because the file's location in the store may change from a pack to
+	// an object of its own.
 	e         *entry
 	here      bool
 	cached    *keptCopy // the reference to the file in the cache, or nil
 	remaining remainingBytes
 }
 
-// wants reports whether the preloader keeps a local copy of the run e. Usually it copies each run
-// that has files.
+// wants reports whether the preloader keeps a local copy of the run e. Usually the preloader copies
+// each run that has files.
 //
-// A preloader that loads a table for a job without a cold tier copies only small runs, because the
-// restore needs no files. The small runs are usually the newest ones. The preloader reads those
-// again to compute the next difference (delta.go), and the running job may have deleted them from
-// the store by then.
+// The exception is a preloader that loads a table for a job without a cold tier. The restore then
+// needs no files, so large runs are not copied. Small runs are still copied, because they are
+// usually the newest ones, which the preloader reads again to compute the next difference
+// (delta.go). By then the running job may have deleted them from the store.
 func (p *Preloader) wants(e *entry) bool {
 	return e.run.Inline == nil && (p.filesOnly() || p.o.Runs.Cold || e.run.Bytes <= mergeNewestBytes)
 }
@@ -87,12 +89,12 @@ func (p *Preloader) findFiles(runs []*entry) (missing []*fileCopy) {
 	return missing
 }
 
-// find links the file f into the preloader's folder if the file is on this host, and records how
-// many bytes remain to be downloaded. It returns the fetch that must still be finished, or nil.
+// find looks for the file f on this host, and links it into the preloader's folder if it is there.
+// It also records how many bytes remain to be downloaded. If the file must still be downloaded or
+// verified, find returns a fetch with which the caller does that. Otherwise it returns nil.
 //
-// A copy from the cache is verified only if the preloader will read its entries, to load or to
-// rewrite them. Verifying any other copy would be wasted work, because the restore verifies it
-// anyway.
+// A copy from the cache must be verified only if the preloader will load or rewrite its entries.
+// Verifying any other copy would be wasted work, because the restore verifies it anyway.
 func (p *Preloader) find(f *fileCopy) *fetch {
 	l, cache := p.list, p.list.o.Cache
 	if f.here && (f.cached == nil || cache.has(f.cached) && p.stillWhole(f)) {
@@ -131,9 +133,10 @@ func (p *Preloader) stillWhole(f *fileCopy) bool {
 	return err == nil && sameFile(f.path, f.cached.path)
 }
 
-// bring puts a verified copy of the file f into the preloader's folder. It verifies the copy from
-// the Cache if there is one, and downloads the file if there is no intact copy. It first waits for
-// the downloads with a higher priority.
+// bring puts a copy of the file f into the preloader's folder. It first waits until no download
+// with a higher priority is running. If the Cache has a copy of the file, bring uses that copy, and
+// verifies it if necessary (see find). If the Cache has no copy, or if the verification fails,
+// bring downloads the file.
 func (p *Preloader) bring(ctx context.Context, f *fileCopy) error {
 	cache := p.list.o.Cache
 	files, pieces := cache.preloadLimits(p.o.Background)
@@ -148,15 +151,16 @@ func (p *Preloader) bring(ctx context.Context, f *fileCopy) error {
 	if err := cache.yield(ctx, p.o.Background); err != nil {
 		return err
 	}
-	todo := p.find(f) // a restore or another preloader may have brought it meanwhile
+	todo := p.find(f) // a restore or another preloader may have fetched the file by now
 	if todo == nil {
 		return nil
 	}
 	todo.store, todo.pieces, todo.remaining = p.interruptible(todo.store), pieces, &f.remaining
 	if file := todo.file(); p.o.Background && file.PackSize > 0 {
-		// When a remote store opens an object, it downloads the object's end in advance. For a file in a
-		// pack, those bytes are useful only if the file is the last one. Otherwise the advance download
-		// is limited to one byte, the least that WithTailLimit accepts.
+		// Avoid downloading bytes of the pack's other files. When a remote store opens an object, it
+		// downloads the end of that object in advance. If this file is the last one in the pack, that
+		// download is limited to the size of the file. For any other file it is useless, so it is limited
+		// to one byte, the least that WithTailLimit accepts.
 		tail := int64(1)
 		if file.Offset+file.Size == file.PackSize {
 			tail = file.Size
@@ -179,9 +183,9 @@ func (p *Preloader) bring(ctx context.Context, f *fileCopy) error {
 	return nil
 }
 
-// interruptible returns an Opener whose readers are closed when the context of the call ends, which
-// cancels their requests. For a standby copy, each request of these readers also waits for more
-// urgent transfers.
+// interruptible wraps an Opener so that its downloads can be cancelled. Each reader is closed when
+// the context with which it was opened ends, and closing a reader cancels its requests. If the
+// preloader is a standby copy, each request also waits for more urgent transfers before it starts.
 func (p *Preloader) interruptible(open run.Opener) run.Opener {
 	return func(ctx context.Context, name string) (objstore.Reader, error) {
 		r, err := open(ctx, name)
@@ -193,7 +197,9 @@ func (p *Preloader) interruptible(open run.Opener) run.Opener {
 		if cache := p.list.o.Cache; p.o.Background {
 			w.turn = func(request func() (int, error)) (int, error) { return cache.inBackground(ctx, request) }
 		}
-		w.stop = context.AfterFunc(ctx, func() { _ = w.close() }) // w.Close is called later, and returns the error of this close
+		// The error is ignored here because w.close runs only once and remembers its result. A later call
+		// of the method Close returns that error.
+		w.stop = context.AfterFunc(ctx, func() { _ = w.close() })
 		return w, nil
 	}
 }
@@ -219,7 +225,8 @@ func (r *interruptibleReader) Close() error {
 	return r.close()
 }
 
-// local returns an entry that reads the run e from the files of its copy c.
+// local returns a version of the run e that refers to the files of the local copy c, instead of the
+// files in the store.
 func (c *runCopy) local(e *entry) *entry {
 	r := e.run
 	for _, f := range c.files {
@@ -228,8 +235,8 @@ func (c *runCopy) local(e *entry) *entry {
 	return &entry{run: r, local: true}
 }
 
-// nearest returns a list like runs, in which each run with a complete local copy is replaced by
-// that copy.
+// nearest lets the preloader read runs from the local disk where possible. It returns a new slice
+// with the given runs, in which each run that has a complete local copy is replaced by that copy.
 func (p *Preloader) nearest(runs []*entry) []*entry {
 	runs = slices.Clone(runs)
 	for i, e := range runs {
@@ -267,7 +274,8 @@ func (p *Preloader) prepareCold(ctx context.Context, runs []*entry) error {
 	return nil
 }
 
-// countUnread notes how many bytes prepareCold has to read.
+// countUnread sets p.unread to the number of bytes that prepareCold must read for the given runs.
+// Preloader.Unread reports that number.
 func (p *Preloader) countUnread(runs []*entry) {
 	var bytes int64
 	for _, e := range runs {
@@ -293,7 +301,8 @@ func (f *fileCopy) unread() int64 {
 	return f.run.Files[f.n].TailSize
 }
 
-// rewrite writes c, the copy of e, as SSTables.
+// rewrite converts the plain run e to SSTables, so that a cold tier can read it. It reads the run
+// from its local copy c, and stores the new run in c.rewritten.
 func (p *Preloader) rewrite(ctx context.Context, e *entry, c *runCopy) error {
 	l, from := p.list, &entry{run: e.run}
 	from.copy.Store(c.local(e))
@@ -332,10 +341,11 @@ func (p *Preloader) readIndexOf(ctx context.Context, f *fileCopy) error {
 }
 
 // readIndex reads the timer index and the block index of f, and maps the block index into memory.
-// It does nothing if f has its indexes already. It closes the file afterwards, because the worker's
-// running subtasks need the file descriptors. If the block index can't be mapped, readIndex drops
-// the index instead of keeping it on the heap, because those subtasks also need the memory. The
-// restore then reads that index itself.
+// It does nothing if f has its indexes already.
+//
+// A preloader must leave file descriptors and memory to the subtasks that run in the same worker.
+// So readIndex does not keep the file open. For the same reason, it drops a block index that can't
+// be mapped, instead of keeping that index on the heap. The restore then reads the index itself.
 func (p *Preloader) readIndex(ctx context.Context, f *coldFile) error {
 	if f.index.Load() != nil || p.unmapped {
 		return nil
@@ -389,8 +399,9 @@ func (p *Preloader) removeCopiesExcept(runs []*entry) {
 	}
 }
 
-// takeRewritten reports whether the list's preloader has rewritten e as SSTables. If so, it links
-// these into the list's folder, and makes them the files of e.
+// takeRewritten reuses the SSTables into which the list's preloader has rewritten the run e. It
+// hard-links the SSTables into the list's folder, and makes them the files of e. It returns false
+// if the preloader has not rewritten e, or if a link fails.
 func (l *List) takeRewritten(e *entry, id string) bool {
 	s := l.preloader
 	if s == nil {
@@ -404,7 +415,7 @@ func (l *List) takeRewritten(e *entry, id string) bool {
 	}
 	files := l.filesAs(c.rewritten, id+"-preloaded")
 	for i, f := range files {
-		if os.Link(c.rewritten.cold[i].path, f.path) != nil { // links that were already made are removed with the folder
+		if os.Link(c.rewritten.cold[i].path, f.path) != nil { // no clean-up: earlier links are removed with the list's folder
 			return false
 		}
 	}
@@ -416,7 +427,8 @@ func (l *List) takeRewritten(e *entry, id string) bool {
 	return true
 }
 
-// takeIndexes gives the files of e the indexes that the list's preloader has read from them.
+// takeIndexes saves the cold tier from reading the indexes of run e again. It moves the indexes
+// that the list's preloader has already read to the run's files in the cold tier.
 func (l *List) takeIndexes(e *entry) {
 	s := l.preloader
 	if s == nil {
@@ -431,9 +443,10 @@ func (l *List) takeIndexes(e *entry) {
 	}
 }
 
-// takeIndex moves the indexes that a preloader has read from its file, the parameter from, to the
-// cold tier's file f. It does so only if both are hard links to the same file. Any other copy must
-// read its own index, because that read verifies the tail of the copy.
+// takeIndex lets the cold tier reuse the indexes that a preloader has already read. The parameter
+// from is the preloader's file, and f is the cold tier's file. The indexes are moved to f only if
+// the two are hard links to the same file. If f is a separate copy, its index must be read from f
+// itself, because that read verifies the tail of the copy.
 func (l *List) takeIndex(f, from *coldFile) {
 	if from.index.Load() == nil || !sameFile(f.path, from.path) {
 		return

@@ -23,10 +23,13 @@ const (
 // background has the semaphores and buffers for the downloads of standby copies. Other downloads
 // use none of them, so a standby copy that has to wait delays nothing else.
 type background struct {
-	files    chan struct{} // a semaphore for large files, like Cache.preloads
-	pieces   chan []byte   // a pool with one buffer for each request, like Cache.pieces
-	requests chan struct{} // a semaphore for the requests that begin while subtasks use the store
-	uploads  atomic.Int32  // the number of uploads in progress
+	files  chan struct{} // a semaphore for large files, like Cache.preloads
+	pieces chan []byte   // a pool with one buffer for each request, like Cache.pieces
+	// The field requests is a semaphore that limits the concurrent requests of standby copies to
+	// besideSubtasks. A request acquires it only if the worker's subtasks are uploading or prefetching
+	// when the request begins.
+	requests chan struct{}
+	uploads  atomic.Int32 // subtasks' uploads in progress; they slow down standby copies
 }
 
 func newBackground() background {
@@ -42,12 +45,13 @@ func (c *Cache) beginUpload() (end func()) {
 	return func() { c.background.uploads.Add(-1) }
 }
 
-// preloadLimits returns the two limits on the downloads of a preloader. The result files is a
-// semaphore for large files. The result pieces is a pool with one buffer for each request that may
-// be in flight.
+// preloadLimits returns the two limits on the downloads of a preloader. The first is a semaphore
+// that limits how many large files are downloaded at a time. The second is a pool of buffers that
+// limits the requests in flight, because each request needs one buffer.
 //
-// A standby copy (the parameter background) has limits of its own. Other preloaders get half as
-// many buffers if the worker also runs subtasks, so that they leave bandwidth to those subtasks.
+// If the parameter background is true, the preloader keeps a standby copy, and gets the separate
+// limits for standby copies. Any other preloader gets a pool of half the usual size if the worker
+// also runs subtasks, so that the preloader leaves bandwidth to those subtasks.
 func (c *Cache) preloadLimits(background bool) (files chan struct{}, pieces chan []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -72,8 +76,9 @@ func (c *Cache) yield(ctx context.Context, background bool) error {
 	return context.Cause(ctx)
 }
 
-// inBackground makes one request for a standby copy. It waits for more urgent downloads, and limits
-// the number of requests while subtasks use the store.
+// inBackground calls request, which downloads data for a standby copy. It first waits until no more
+// urgent download is running. While the worker's subtasks use the store, it also limits the number
+// of such requests in flight to besideSubtasks.
 func (c *Cache) inBackground(ctx context.Context, request func() (int, error)) (int, error) {
 	if err := c.yield(ctx, true); err != nil {
 		return 0, err

@@ -10,8 +10,9 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// maxRuns is the length of the list above which a rebase merges runs even if few of them overlap.
-// Eviction runs of different bundles do not slow down reads, but each is an object in the store.
+// maxRuns is the number of runs in the list above which a rebase merges runs even if few of them
+// overlap. Runs that do not overlap, such as the eviction runs of different bundles, do not slow
+// down reads. Their number is limited because each is an object in the store.
 const maxRuns = 256
 
 func runsOf(entries []*entry) run.List {
@@ -23,13 +24,17 @@ func runsOf(entries []*entry) run.List {
 }
 
 const (
-	// maxOverlap limits the overlap of the runs in an ack, which is the number of runs that a read of
-	// one key may have to search. If more runs overlap, Finish merges some before the ack.
+	// maxOverlap limits the overlap of the runs in an ack. The overlap is the number of runs that a
+	// read of one key may have to search. If the overlap exceeds maxOverlap, Finish merges some runs
+	// before the ack.
 	//
-	// rebaseOverlap is the overlap above which a rebase starts; the newest run is not counted. It is
-	// below maxOverlap, so the rebase has time until the next cut, and Finish rarely has to merge.
-	// Lower values cause more writing: with 4,096 equal cuts, each entry is rewritten 5.7 times at a
-	// limit of 8, 7.5 times at 6, and 10 times at 5.
+	// rebaseOverlap is the threshold for a rebase. A rebase starts when the overlap of the list
+	// without its newest run exceeds rebaseOverlap. The threshold is below maxOverlap, so that the
+	// rebase can finish before the next cut takes the list over maxOverlap. Finish then rarely has to
+	// merge.
+	//
+	// Lower limits cause more writing. With 4,096 cuts of equal size, each entry is rewritten 5.7
+	// times at a limit of 8, 7.5 times at 6, and 10 times at 5.
 	maxOverlap    = 8
 	rebaseOverlap = 6
 )
@@ -51,25 +56,28 @@ func plan(entries []*entry) (from, to int) {
 	return from, to
 }
 
-// WantsFull reports whether the next cut should be full. The parameter stored is the number of
-// entries in the table. A full cut replaces all runs, so it saves the rebase that would be due.
+// WantsFull reports whether the next cut should be full. Its argument is the number of entries in
+// the table.
 //
-// A full cut is cheaper than that rebase if there is little state, or if each cut contains most of
-// the state anyway. For example, a job that counts 1,000,000 keys with a checkpoint each second is
-// 1.2 times as fast with full cuts as with rebases. If the state is large and little of it changes,
-// a full cut would delay the ack, which a rebase does not.
+// A full cut replaces all runs, so it can take the place of a rebase. It is cheaper than a rebase
+// if there is little state, or if each cut contains most of the state anyway. For example, a job
+// that counts 1,000,000 keys with a checkpoint each second is 1.2 times as fast with full cuts as
+// with rebases. If the state is large and little of it changes, a rebase is better, because a full
+// cut would delay the ack.
 func (l *List) WantsFull(stored int) bool {
 	entries := l.copyEntries()
 	if len(entries) <= rebaseOverlap || l.Bytes() > fullBytes && !changesDominate(entries, stored) || l.rebasing() {
 		return false
 	}
-	// Take a full cut if the rebase after an incremental cut would include the oldest run. That rebase
-	// would leave out the newest run, so it would choose among exactly the runs that the list has now.
+	// Take a full cut if an incremental cut would be followed by a rebase that includes the oldest
+	// run. The current list is enough to predict that rebase. A rebase leaves out the newest run,
+	// which would be the run of the incremental cut.
 	from, to := runsOf(entries).PlanRebase(rebaseOverlap)
 	return from == 0 && to > 0
 }
 
-// fullBytes is the total size of a list's runs up to which a full cut is always cheap enough.
+// fullBytes is a threshold for WantsFull. If the runs of a list have at most this many bytes in
+// total, a full cut counts as cheaper than a rebase, however little of the state has changed.
 // Writing this many bytes takes about 50 ms.
 const fullBytes = 16 << 20
 
@@ -89,10 +97,10 @@ func changesDominate(entries []*entry, stored int) bool {
 // CPUs are needed for records.
 var rebaseTurn = make(chan struct{}, 1)
 
-// rebase is a background compaction. It merges runs in its own goroutine until the overlap of all
-// runs but the newest is at most rebaseOverlap. Usually a rebase delays an ack only for the moment
-// in which it replaces runs in the list. Finish waits for a whole merge of the rebase only if
-// Finish has to merge or repair the same runs (see mergeNewest and rewriteLost).
+// rebase is a background compaction. It merges runs in its own goroutine until their overlap, not
+// counting the newest run, is at most rebaseOverlap. A rebase usually delays an ack only briefly,
+// while it puts the result of a merge into the list. Snapshot.Finish waits for a whole merge only
+// if mergeNewest or rewriteLost needs the runs that the rebase is merging.
 type rebase struct {
 	done chan struct{}
 }
@@ -147,16 +155,18 @@ func (l *List) startRebase() {
 	})
 }
 
-// noteBehind sets List.behind, which decides whether merges yield the CPU to other goroutines.
-// Merges usually yield, so that they delay no record. But on a host without spare CPU time, a merge
-// that yields hardly advances, while evictions keep adding runs that slow down every read of the
-// cold tier. So merges stop yielding once too many runs overlap. The caller holds mu.
+// noteBehind records in List.behind whether merges have fallen behind, that is, whether too many
+// runs overlap. Merges that keep up yield the CPU to other goroutines, so that they delay no
+// record. Merges that have fallen behind don't yield. The reason is that a yielding merge hardly
+// advances on a host without spare CPU time. Meanwhile evictions keep adding runs, which slow down
+// every read of the cold tier. The caller holds mu.
 func (l *List) noteBehind() {
 	l.behind.Store(len(l.mu.entries) > behindOverlap && runsOf(l.mu.entries).Overlap() > behindOverlap)
 }
 
-// behindOverlap is the overlap above which merges stop yielding. Checking the filters of so many
-// runs adds about 2 µs to each read of the cold tier.
+// behindOverlap is the overlap of the list above which merges stop yielding the CPU to other
+// goroutines (see noteBehind). At this overlap, checking the runs' Bloom filters adds about 2 µs to
+// each read of the cold tier.
 const behindOverlap = 2 * maxOverlap
 
 // rebaseable returns the runs that a rebase may merge. The caller holds mu. Three kinds of runs are
@@ -216,9 +226,10 @@ func (l *List) uploadMerged(ctx context.Context, e *entry) {
 func (l *List) beginMerging() (m *merging, oldest bool, err error) {
 	l.change.Lock()
 	defer l.change.Unlock()
-	// Only the last run of an ack may be inline. So if eviction runs follow an inline run, the next
-	// ack would convert the inline run to a file. The rebase may be merging the run at that time, and
-	// a run must not change during a merge. The conversion is therefore done now, before the merge.
+	// Convert the older inline runs to files before the merge begins, because a run must not change
+	// while it is being merged. Only the last run of an ack may be inline. So if eviction runs follow
+	// an inline run, the next ack would otherwise convert that run, possibly in the middle of the
+	// merge.
 	if err := l.writeOlderInline(l.copyEntries()); err != nil {
 		return nil, false, err
 	}
@@ -235,12 +246,13 @@ func (l *List) beginMerging() (m *merging, oldest bool, err error) {
 }
 
 // mergeNewest merges the newest runs of the ack that is being prepared, until at most maxOverlap
-// runs overlap. The mailbox goroutine does not wait for this, because the cut is durable already.
-// The caller holds List.finish and List.change.
+// runs overlap. The mailbox goroutine does not wait for this merge, because the cut is already
+// durable. The caller holds List.finish and List.change.
 //
-// mergeNewest does not touch the runs that a rebase is merging. It waits for that rebase only if
-// too few other runs are left to merge. That is rare: it happens only if the rebase had to wait for
-// the rebases of other lists during several cuts.
+// If a rebase is in progress, mergeNewest leaves the runs of that rebase alone and merges only
+// newer ones. If merging the newer runs is not enough, mergeNewest waits for the rebase. That is
+// rare: it happens only if the rebases of other lists have delayed this list's rebase for several
+// cuts.
 //
 // A pinned or lost run can't be merged, and neither can any run before it in the list. While the
 // list has such runs, the overlap of the ack may exceed maxOverlap (see minNewRuns).
@@ -259,9 +271,9 @@ func (l *List) mergeNewest(ctx context.Context) (written int64, err error) {
 		young := list[first:]
 		allowed := max(minRuns, maxOverlap-list[:first].Overlap())
 		from, to := young.PlanSmall(allowed, mergeNewestBytes)
-		// A restored run in the plan means that the job has restarted recently. Its output is waiting for
-		// this checkpoint, so the merge should be short. It is planned again with as few runs as
-		// possible.
+		// If the planned merge begins with a restored run, the job has restarted recently, and the job's
+		// output is waiting for this checkpoint. To keep that wait short, plan the merge again with as
+		// few runs as possible.
 		if from < to && !entries[first+from].own {
 			from, to = young.PlanSmall(allowed, 0)
 		}
@@ -304,28 +316,28 @@ func (l *List) tooLongToStop() bool {
 	return list.Overlap() > 2*maxOverlap || len(list) > maxAckRuns
 }
 
-// mergeNewestBytes limits how much mergeNewest merges beyond what is necessary. mergeNewest always
-// merges enough runs to bring the overlap within its limit, and adds older runs only up to this
-// total size. That takes about 0.2 s. Larger merges are left to the rebase, because they would
-// delay the ack.
+// mergeNewestBytes is the size up to which mergeNewest may enlarge a merge. mergeNewest always
+// merges enough of the newest runs to bring the overlap within its limit. It includes further,
+// older runs only while the merge stays within this size. A merge of this size takes about 0.2 s.
+// Larger merges are left to the rebase, because they would delay the ack.
 const mergeNewestBytes = 32 << 20
 
-// minNewRuns applies while the older runs of the list can't be merged, because some are pinned or
-// lost. Those runs alone may use up maxOverlap. The newer runs may then still have an overlap of
-// minNewRuns, so that they need not all be merged for every ack.
+// minNewRuns is the least overlap that mergeNewest allows among the newer runs while pinned or lost
+// runs keep it from merging the older ones. The older runs alone may already have an overlap of
+// maxOverlap. Without this allowance, all newer runs would then have to be merged for every ack.
+// The allowance does not apply while a rebase is merging some of the newer runs.
 const minNewRuns = 2
 
 // maxAckRuns limits the number of runs in an ack, whether or not they overlap. An ack may exceed
 // the limit while pinned or lost runs prevent a merge.
 const maxAckRuns = 2 * maxRuns
 
-// unmergeable returns the number n of runs at the front of the given slice that a snapshot must not
-// merge now. These runs extend up to the last run that is pinned, is lost, or is being merged by a
-// rebase.
+// unmergeable returns the length n of the prefix of entries that a snapshot must not merge now. The
+// prefix ends with the last run that is pinned, is lost, or is being merged by a rebase.
 //
-// If a rebase is merging runs that come after all pinned and lost runs, the caller can lower n by
-// waiting. The result busy is then a channel that is closed when that merge ends. Otherwise busy is
-// nil.
+// If the prefix ends with a run that is neither pinned nor lost, it will become shorter when the
+// rebase has finished its merge. In that case, the second result is a channel that is closed when
+// the merge ends. Otherwise the second result is nil.
 func (l *List) unmergeable(entries []*entry) (n int, busy chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -359,7 +371,7 @@ func (l *List) waitFor(ctx context.Context, done chan struct{}) error {
 func (l *List) mergeAll(ctx context.Context) (written int64, err error) {
 	old := l.listed()
 	if len(old) == 0 || len(old) == 1 && old[0].own && old[0].firstAck == 0 {
-		return 0, nil // the only run is new, so the snapshot is already independent of earlier ones
+		return 0, nil // the snapshot already refers to no file of an earlier snapshot
 	}
 	if err := l.waitCopied(ctx); err != nil {
 		return 0, err
@@ -376,8 +388,9 @@ func (l *List) mergeAll(ctx context.Context) (written int64, err error) {
 	return written, l.removeLocal(old)
 }
 
-// exchange ends a merge by replacing the runs of m with its result e. It discards e instead if the
-// merge has failed (good is false), or if a full cut has replaced those runs meanwhile.
+// exchange ends the merge m. It replaces the merge's input runs in the list with the merged run e.
+// It discards e instead if the merge has failed, or if a full cut has replaced the input runs
+// meanwhile. The parameter good is false if the merge has failed.
 func (l *List) exchange(m *merging, e *entry, good bool) error {
 	l.change.Lock()
 	defer l.change.Unlock()

@@ -27,7 +27,8 @@ func (b *Backend) Repair(runs []string) {
 	}
 }
 
-// lostRuns returns the runs of the list that Repair has named.
+// lostRuns returns the runs of the list that are damaged in the checkpoint storage. Backend.Repair
+// marks such runs as lost.
 func (l *List) lostRuns() []*entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,8 +82,8 @@ func (l *List) rewriteLost(ctx context.Context, s *Snapshot) (written int64, err
 	return written, nil
 }
 
-// merges reports whether a rebase is merging the run e. If so, it returns a channel that is closed
-// when that merge ends, and otherwise it returns nil.
+// merges returns nil if no rebase is merging the run e. Otherwise it returns a channel that is
+// closed when that merge ends.
 func (l *List) merges(e *entry) chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()

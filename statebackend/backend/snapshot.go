@@ -32,27 +32,29 @@ const (
 
 // Snapshot is a cut that is being written to the list. It implements statebackend.Snapshot.
 type Snapshot struct {
-	// These fields are set before Finish is called. The only later change is that the method resolve
-	// sets prev to nil.
-	ID      stream.CheckpointID
-	Cut     *table.Cut
-	l       *List
-	prev    *Snapshot // the previous snapshot, if that was still being written at the freeze
+	// The fields in this group are set before Finish is called. Afterwards only prev changes:
+	// Snapshot.resolve sets it to nil.
+	ID  stream.CheckpointID
+	Cut *table.Cut
+	l   *List
+	// The field prev is the previous snapshot, if the table did not yet know that snapshot's result
+	// when this snapshot's cut was frozen. Otherwise prev is nil.
+	prev    *Snapshot
 	schemas []*metapb.Schema
 	full    bool     // MakeFull was called, so Finish merges all runs into one
 	last    bool     // for the last checkpoint of a stopping job; see Backend.FreezeLast
 	lost    []*entry // the runs to be written again; see Backend.Repair
 	packing *member  // represents the subtask in the Packer for this checkpoint
 
-	// afterFailed is set by Finish if the previous cut has failed. This cut is then valid only if it
-	// is full and replaces all runs. The deletions of the failed cut are in no run, so the deleted
-	// keys would reappear if the older runs stayed in the list.
+	// afterFailed is set by Finish if the previous cut has failed. The tombstones of the failed cut
+	// were never written to a run, so the older runs still have the deleted keys. To keep those keys
+	// from reappearing, this snapshot is valid only if its cut is a full cut that replaces all runs.
 	afterFailed bool
 	// unverified is set by Finish if the list has restored runs that have been neither loaded nor
 	// verified; see statebackend.Result.
 	unverified bool
-	// unrepaired is the reason why Finish could not write a lost run again, or ""; see
-	// statebackend.Result.
+	// unrepaired says why Finish could not rewrite a run that is damaged in the checkpoint storage. It
+	// is "" if no rewrite has failed. See statebackend.Result.Unrepaired.
 	unrepaired string
 
 	mu struct {
@@ -62,14 +64,15 @@ type Snapshot struct {
 	done chan struct{} // closed when the phase is no longer Writing
 }
 
-// ErrPrevious is the error of a snapshot whose previous cut has failed. It occurs if the snapshot
-// was frozen while the previous cut was still being written. Such a snapshot has only the changes
-// since the previous freeze, so restoring it would lose the changes of the failed cut. The next cut
-// has the changes of both cuts.
+// ErrPrevious is the error of a snapshot that was frozen while the previous cut was still being
+// written, if that write then fails. The snapshot has only the changes since the previous freeze,
+// so restoring it would lose the changes of the failed cut. The next cut contains the changes of
+// both the failed cut and this snapshot.
 var ErrPrevious = errors.New("the cut before this one has failed, and this one has only the changes since")
 
-// Snapshot returns the snapshot of cut c. prev is the previous snapshot if its result was not known
-// at the freeze, and otherwise nil. Only the mailbox goroutine may call Snapshot.
+// Snapshot creates the snapshot that will write cut c to the list. If the previous snapshot was not
+// yet known to be durable or failed when c was frozen, the caller passes it as prev. Otherwise prev
+// is nil. Only the mailbox goroutine may call this method.
 func (l *List) Snapshot(id stream.CheckpointID, c *table.Cut, prev *Snapshot, schemas []*metapb.Schema) *Snapshot {
 	return &Snapshot{ID: id, Cut: c, l: l, prev: prev, schemas: schemas, packing: l.o.Packer.join(id), done: make(chan struct{})}
 }
@@ -81,8 +84,9 @@ func (s *Snapshot) Phase() Phase {
 	return s.mu.phase
 }
 
-// Fail gives up a snapshot that will not be acked. It returns false if the snapshot's run is
-// already in the list, where it then stays for the next snapshot.
+// Fail gives up a snapshot that will not be acked. It reports whether the snapshot's phase is now
+// Failed. The result is false if the snapshot's run has already entered the run list. That run
+// stays in the list, and becomes a part of the next snapshot.
 func (s *Snapshot) Fail() bool {
 	s.packing.leave()
 	s.l.retractAck(s.ID)
@@ -129,8 +133,8 @@ func (s *Snapshot) Finish(ctx context.Context) (statebackend.Result, error) {
 	if err == nil {
 		s.l.deleteUnlisted(ctx)
 	}
-	// This is done even if listCut has failed. An earlier rebase may have failed too, and this call
-	// starts it again.
+	// startRebase is called even if listCut has failed, because the call also retries an earlier
+	// rebase that has failed.
 	s.l.startRebase()
 	if err != nil {
 		return statebackend.Result{}, err
@@ -200,17 +204,18 @@ func (l *List) listCut(ctx context.Context, s *Snapshot) (runs []*metapb.Run, wr
 // replaces the whole list, unless some runs are pinned. If the newest run of the list is inline,
 // the cut is merged with that run, because only the last run of an ack may be inline.
 //
-// The function early may be nil. Otherwise it is called as soon as a file of the run is complete,
-// so that the file's upload can begin. It is not called for the run's last file.
+// The parameter early is an optional callback that lets uploads begin while the run is still being
+// written. It is called for each file of the run except the last, as soon as that file is complete.
 func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (written int64, err error) {
 	old := l.copyEntries()
 	var e *entry
 	if s.Cut.Len() > 0 {
 		o := l.nextRun(l.o.InlineLimit)
 		o.Early = early
-		// While the cold tier is in use, the run is not synced to the local disk; only its upload makes
-		// it survive a crash. An fsync would be slow, because it would also flush the unsynced eviction
-		// runs. Further evictions wait for this run, so they would be delayed too.
+		// Skip the fsync of this run while the cold tier is in use. The fsync would be slow, because it
+		// would also flush the eviction runs, which are not synced. It would also delay further
+		// evictions, which wait for this run. Without the fsync, the run survives a crash only after it
+		// has been uploaded.
 		o.Unsynced = l.spilled.Load()
 		if e, err = write(ctx, o, func(w *run.Writer) error { return s.Cut.Encode(w) }); err != nil {
 			return 0, err
@@ -222,10 +227,10 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 	l.mu.Lock()
 	pinned := l.pinned() > 0
 	l.mu.Unlock()
-	// A full cut can't replace pinned runs, so its run is appended, and the list then contains a
-	// second copy of the whole state. A run whose files came from the Cache stays pinned until those
-	// files are verified, which is normally done slowly. unthrottle lets that verification run at full
-	// speed, so that the next full cut can replace the list.
+	// Let the pinned runs be released soon, so that the next full cut can replace the list. This full
+	// cut can't replace pinned runs, so its run is appended, and the list then contains the whole
+	// state twice. A run whose files came from the Cache stays pinned until those files are verified.
+	// That verification is normally throttled, and the call below lets it run at full speed.
 	if s.Cut.Full() && pinned {
 		l.unthrottle()
 	}
@@ -251,9 +256,10 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 	default:
 		old = nil
 	}
-	// List.place records the last run of this snapshot in the same step that makes the snapshot
-	// durable. Immediately afterwards the mailbox goroutine may append an eviction run with changes
-	// from after the barrier, and the ack must not list that run (I38).
+	// The ack must list no run with changes from after the barrier (I38). But as soon as the snapshot
+	// is durable, the mailbox goroutine may append an eviction run with such changes. So List.place
+	// does two things in one step: it notes the last run that the ack may list, and it makes the
+	// snapshot durable.
 	l.place(old, e, s)
 	// The mailbox goroutine can now free the cut's copies of the frozen entries. Records may be
 	// waiting for that memory.

@@ -13,7 +13,8 @@ import (
 // hide the latency of a remote store.
 const storers = 4
 
-// storing uploads files for one ack. The first error ends all uploads.
+// A storing is the group of parallel file uploads for one ack. If one upload fails, all the others
+// are cancelled.
 type storing struct {
 	l    *List
 	ctx  context.Context
@@ -33,13 +34,14 @@ func (l *List) newStoring(ctx context.Context) *storing {
 	return s
 }
 
-// close ends the remaining uploads.
+// close cancels the uploads that have not finished, and waits for their goroutines to return.
 func (s *storing) close() {
 	s.end(nil)
 	s.wg.Wait()
 }
 
-// begin uploads a file in the background, unless it has been begun before.
+// begin starts the upload of f in the background. It does nothing if the upload of f has already
+// been started.
 func (s *storing) begin(f run.File) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -60,8 +62,9 @@ func (s *storing) begin(f run.File) {
 	})
 }
 
-// each uploads every file of the given runs that the store does not have yet, and waits for the
-// uploads. It skips the files in the set except, which go into a pack.
+// each is the method that uploads the files of the given runs and waits for those uploads. It
+// uploads only files that the store does not have yet. The parameter except lists the files to
+// skip, which are uploaded in a pack instead.
 func (s *storing) each(entries []*entry, except map[smallFile]bool) error {
 	var begun []smallFile
 	for _, e := range entries {
@@ -84,22 +87,27 @@ func (s *storing) each(entries []*entry, except map[smallFile]bool) error {
 	return context.Cause(s.ctx)
 }
 
-// early decides whether the upload of the run of the snapshot sn may begin while that run is still
-// being written. If so, it returns a function that begins the upload of one finished file. It
-// returns nil if the checkpoint storage is a folder in a file system. It also returns nil if the
-// run is likely to be merged before the ack, because the upload would then be useless. The caller
-// holds List.change, so that no rebase replaces runs meanwhile.
+// early decides whether the finished files of sn's run may be uploaded while the rest of that run
+// is still being written. If so, it returns a function that begins the upload of one file.
+// Otherwise it returns nil.
+//
+// There are two cases without an early upload. If the checkpoint storage is a folder in a file
+// system, an early upload gains little. If the run is likely to be merged before the ack, the
+// upload would be wasted.
+//
+// The caller holds List.change, so that no rebase replaces runs meanwhile.
 func (s *storing) early(sn *Snapshot) func(run.File) {
 	entries := s.l.copyEntries()
 	n := len(entries)
 	switch {
 	case !objstore.Away(s.l.o.Store), s.l.o.MemoryLimit > 0, n > 0 && sn.full:
-		// An early upload gains nothing if the checkpoint storage is a folder in a file system. It is
-		// wasted if all runs will be merged into one, as for checkpoints in the JobManager's memory and
-		// after Snapshot.MakeFull.
+		// A store in a file system can usually hard-link the file, so an early upload would gain little.
+		// An early upload is useless if all runs will be merged into one. That happens if the job keeps
+		// its checkpoints in the JobManager's memory, or if Snapshot.MakeFull was called.
 		return nil
 	case n > 0 && entries[n-1].run.Inline != nil, runsOf(entries).Overlap() >= maxOverlap, n >= maxAckRuns:
-		// If the newest run of the list is inline, addCut merges the new run with it. If the list has
+		// An early upload would be wasted, because the new run will probably be merged before the ack. If
+		// the newest run of the list is inline, addCut merges the new run with that run. If the list has
 		// already reached the limit on its overlap or on its length, mergeNewest is likely to merge the
 		// new run.
 		return nil

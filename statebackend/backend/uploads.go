@@ -9,23 +9,29 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// uploads tracks the objects that a list has uploaded and that the coordinator does not know. While
-// the attempt runs, the coordinator deletes only objects that an ack has listed. So if a run is
-// merged into another before any ack has listed it, the list itself must delete the run's objects.
-// After the attempt has ended, the coordinator deletes any unlisted objects that remain.
+// uploads tracks the uploaded objects that no ack has listed yet, so that they can be deleted if no
+// ack ever does. The coordinator does not know these objects, and does not delete them while the
+// attempt runs. So if a run is merged into another before any ack has listed it, the backend itself
+// must delete the run's objects. After the attempt has ended, the coordinator deletes any such
+// objects that remain.
 type uploads struct {
 	unlisted map[string]bool // names of the objects that no ack has listed
-	merged   *entry          // the uploaded result of a rebase that has not entered the list yet, or nil
+	// merged is the run that a rebase has produced, from the start of the run's upload until the run
+	// is added to the list or discarded. It is nil if there is no such run.
+	merged *entry
 
-	// ack is the checkpoint of the last prepared ack. The field first has the objects that this ack is
-	// the first to list. If the ack is not sent after all, retractAck marks those objects as unlisted
-	// again.
+	// The fields ack and first let retractAck undo an ack that was prepared but will not be sent. The
+	// field ack is the checkpoint id of the most recently prepared ack. The field first names the
+	// objects that this ack lists and that no earlier ack has listed. retractAck marks those objects
+	// as unlisted again.
 	ack   stream.CheckpointID
 	first []string
 }
 
-// beginUpload reports whether a rebase may upload its result e. If so, the rebase must call
-// l.uploading.Done afterwards.
+// beginUpload registers that a rebase is about to upload its merged run e, so that stopUploads
+// waits for the upload. It returns false if the list's background work has been cancelled, and the
+// rebase must then skip the upload. If it returns true, the rebase must call l.uploading.Done after
+// the upload.
 func (l *List) beginUpload(e *entry) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -37,8 +43,9 @@ func (l *List) beginUpload(e *entry) bool {
 	return true
 }
 
-// stopUploads cancels the background goroutines, and waits for an upload in progress, because a
-// cancelled upload may still create its object.
+// stopUploads ensures that the list's background goroutines create no more objects in the store. It
+// cancels these goroutines, and then waits for any upload in progress to end. The wait is needed
+// because a cancelled upload may still create its object.
 func (l *List) stopUploads() {
 	l.mu.Lock()
 	l.end()
@@ -105,9 +112,10 @@ func (l *List) deleteUnlisted(ctx context.Context) {
 // takeUnlisted returns the objects that no ack has listed and whose runs have left the list, and
 // stops tracking them.
 func (l *List) takeUnlisted() []string {
-	// A snapshot may upload the first files of its run before the run enters the list, and holds
-	// List.change meanwhile. If takeUnlisted did not wait for that lock, it would find no run with
-	// those files in the list, and would return the files for deletion.
+	// List.change is locked so that the files of a run that is still being written are not deleted. A
+	// snapshot may upload such files before their run enters the list. The snapshot holds List.change
+	// until the run is in the list. Without the lock, takeUnlisted would find no run with those files,
+	// and would return the files for deletion.
 	l.change.Lock()
 	defer l.change.Unlock()
 	l.mu.Lock()

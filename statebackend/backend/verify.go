@@ -15,14 +15,15 @@ const (
 	// hardly delayed.
 	verifyPause = 2500 * time.Microsecond
 	verifyPiece = 256 << 10
-	// maxPauses limits how many pauses a pacedReader skips to make up for one pause that has lasted
-	// too long, as happens on a busy host. The value amounts to 100 ms.
+	// maxPauses is the greatest number of pauses that one long pause counts as. On a busy host a pause
+	// may last much longer than verifyPause. A pacedReader then counts that pause as several, and
+	// skips the next pauses to make up the time. The value corresponds to 100 ms.
 	maxPauses = 40
 )
 
-// VerifyInBackground starts to verify the digests of the restored runs, except for the runs whose
-// files are all fetched, because a fetch verifies its file. If the verification finds damage, the
-// method Damaged reports it. Only one list of a worker verifies at a time.
+// VerifyInBackground starts to verify the digests of the restored runs. It skips a run if all the
+// run's files are fetched, because each fetch verifies its own file. If the verification finds
+// damage, the method Damaged reports it. Only one list of a worker verifies at a time.
 //
 // The verification is needed because ordinary reads check only the tail of a file and the blocks
 // that they need. Without it, damage in other blocks could stay unnoticed until the older
@@ -31,7 +32,7 @@ func (l *List) VerifyInBackground() {
 	var restored []*entry
 	l.mu.Lock()
 	for _, e := range l.mu.entries {
-		if e.copy.Load() != nil { // the run was fetched, which has verified it
+		if e.copy.Load() != nil { // the run has a local copy, which is already verified
 			e.unverified = false
 		} else if !e.own && (!e.pinned || e.hasLinkedFile()) {
 			restored = append(restored, e)
@@ -48,8 +49,8 @@ func (l *List) VerifyInBackground() {
 		case <-l.life.Done():
 			return
 		}
-		// The newest runs are verified first. Older checkpoints do not list those runs, so if one of them
-		// is damaged, the job can still fall back to an older checkpoint.
+		// Verify the newest runs first, because the job can recover from damage in those runs. Older
+		// checkpoints do not list them, so the job can still fall back to such a checkpoint.
 		for _, e := range slices.Backward(restored) {
 			if !l.retry("verify", e, func() error { return e.run.Verify(l.life, pacedOpener(l.opener(e))) }) {
 				return
@@ -61,10 +62,10 @@ func (l *List) VerifyInBackground() {
 	})
 }
 
-// hasLinkedFile reports whether the cold tier reads a file of the restored run e through a hard
-// link to the store. Unlike a fetch, linking a file does not verify it. A run can have files of
-// both kinds, because its last file may be small enough for a pack, and a packed file is always
-// fetched. The caller holds List.mu.
+// hasLinkedFile reports whether the cold tier reads any file of the restored run e through a hard
+// link to the store. Such a file needs a separate verification, because only fetched files are
+// verified on arrival. One run can have both linked and fetched files: its last file may be small
+// enough for a pack, and a file in a pack is always fetched. The caller holds List.mu.
 func (e *entry) hasLinkedFile() bool {
 	return slices.ContainsFunc(e.cold, func(f *coldFile) bool { return f.fetch == nil })
 }
@@ -73,10 +74,13 @@ func (e *entry) hasLinkedFile() bool {
 // disk or the store.
 const retryPause = 10 * time.Second
 
-// retry calls f, which reads the restored run e, until f succeeds or the run has left the list, and
-// then returns true. It returns false if the run is damaged or missing, which Damaged then reports,
-// or if the list is being closed. After any other error it calls f again, because the store may
-// recover and no record waits for f. The parameter verb names the operation in messages.
+// retry calls f until it succeeds. The function f reads the restored run e in the background.
+// Repeating a failed read is worthwhile because the store may recover, and it does not delay the
+// processing of records.
+//
+// The result is true if f has succeeded, or if the run has left the list. The result is false if
+// the list is being closed, or if the run is damaged or missing. List.Damaged then reports such a
+// run. The parameter verb names the operation in messages.
 func (l *List) retry(verb string, e *entry, f func() error) bool {
 	for {
 		err := f()
@@ -95,7 +99,8 @@ func (l *List) retry(verb string, e *entry, f func() error) bool {
 	}
 }
 
-// pacedOpener returns an Opener whose readers pause while they read.
+// pacedOpener returns an Opener whose readers limit their rate. Each reader pauses whenever it has
+// read verifyPiece bytes.
 func pacedOpener(open run.Opener) run.Opener {
 	return func(ctx context.Context, name string) (objstore.Reader, error) {
 		r, err := open(ctx, name)
@@ -113,18 +118,18 @@ func paced(ctx context.Context, r objstore.Reader) objstore.Reader {
 
 type pacedReader struct {
 	objstore.Reader
-	ctx   context.Context // ends the pauses
+	ctx   context.Context // cancelling it interrupts a pause and fails that read
 	after func(time.Duration) <-chan time.Time
 	// read is the number of bytes that were read since the last pause. After a pause that lasted too
 	// long it is set to a negative value, so that the next pauses are skipped.
 	read int
 }
 
-// ReadAt implements io.ReaderAt, and pauses each time verifyPiece bytes have been read. If all CPUs
-// are busy, a pause lasts much longer than requested. Such a pause counts as several, so the next
-// pauses are skipped. If they were not skipped, the verification would be very slow on a busy host.
-// That matters because the coordinator has to keep older checkpoints until the verification has
-// ended.
+// ReadAt implements io.ReaderAt. To limit the read rate, it pauses after every verifyPiece bytes.
+//
+// If all CPUs are busy, a pause lasts much longer than requested. ReadAt then makes up for the lost
+// time by skipping the next pauses. Otherwise the verification would be very slow on a busy host,
+// and the coordinator would have to keep older checkpoints for all that time.
 func (r *pacedReader) ReadAt(p []byte, off int64) (int, error) {
 	if r.read += len(p); r.read >= verifyPiece {
 		begin := time.Now()

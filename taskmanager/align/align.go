@@ -11,15 +11,18 @@ import (
 type Mode uint8
 
 const (
-	// ExactlyOnce blocks channels, so that no record from after a barrier is in its snapshot.
+	// ExactlyOnce blocks each channel whose barrier has arrived, so that the snapshot has no effects
+	// of records from after the barrier.
 	ExactlyOnce Mode = iota
 	// AtLeastOnce blocks no channel. The snapshot may then have the effects of records from after the
 	// barrier, and a restore processes those records again.
 	AtLeastOnce
 )
 
-// phase is the state of an Aligner in mode ExactlyOnce. The aligner is flowing between checkpoints,
-// aligning while it waits for barriers, and capturing after a barrier has overtaken records.
+// phase is the state of an Aligner in mode ExactlyOnce. Between checkpoints, the aligner is in the
+// phase flowing. While it waits for the barriers of a checkpoint, it is in the phase aligning.
+// After a barrier has overtaken records, it is in the phase capturing until those records have been
+// copied.
 //
 //	           first barrier of an id > last, others missing
 //	┌───────┐ ──────────────────────────────────────────────▶ ┌────────┐
@@ -68,11 +71,13 @@ type Aligner struct {
 	overtakes []bool
 	await     bool // the value of Options.AwaitProducers
 
-	phase   phase
-	arrived []bool // by channel: barrier has arrived, or the channel's capture has ended
+	phase phase
+	// arrived says for each channel whether the current barrier has arrived. The entry of a channel
+	// that is being captured becomes true when the capture ends.
+	arrived []bool
 	ended   []bool // by channel: EndOfInput has arrived
 	sent    []bool // by channel: the current barrier is in the queue, or has arrived
-	unsent  int    // number of channels whose entry in the field sent is false
+	unsent  int    // number of channels on which the current barrier has not been sent
 	missing int    // number of channels on which the current barrier has not arrived
 	strict  int    // number of strict channels on which the current barrier has not arrived
 	open    int    // number of channels being captured
@@ -80,7 +85,7 @@ type Aligner struct {
 
 	current    stream.Barrier
 	first      time.Duration // when the first barrier of the current checkpoint arrived
-	startDelay time.Duration // age of the first barrier of the current checkpoint on its arrival
+	startDelay time.Duration // Barrier.Age of the current checkpoint's first barrier to arrive
 	// injected estimates when the current checkpoint was triggered, on this subtask's clock. Each
 	// arriving barrier gives one estimate: the time of its arrival minus its Age. Age does not include
 	// the time that the barrier has spent in queues, so every estimate is somewhat too late. The
@@ -93,7 +98,8 @@ type Aligner struct {
 	counts []count // the checkpoints in progress in mode AtLeastOnce, by ascending id
 }
 
-// count is the state of a checkpoint in mode AtLeastOnce.
+// count tracks one checkpoint in mode AtLeastOnce. In that mode the aligner blocks no channel, and
+// only counts the barriers that have arrived.
 type count struct {
 	barrier    stream.Barrier
 	arrived    int
@@ -115,8 +121,8 @@ func New(o Options) *Aligner {
 	return a
 }
 
-// Aligning returns the checkpoint that is being aligned, whose barrier has not yet arrived on some
-// channels. It returns 0 if no alignment is in progress.
+// Aligning returns the id of the checkpoint that is being aligned, or 0 if there is none. During an
+// alignment, the subtask is still waiting for the barrier on some channels.
 func (a *Aligner) Aligning() stream.CheckpointID {
 	if a.phase == aligning {
 		return a.current.ID
@@ -206,14 +212,15 @@ func (a *Aligner) check(e Event) {
 func (a *Aligner) meet(now time.Duration, ch int, b stream.Barrier, effects []Effect) ([]Effect, bool) {
 	switch {
 	case b.ID <= a.last:
-		// The checkpoint has already been started or aborted here, so b is late and is ignored. The
-		// barriers on the other channels may all have arrived before b. If b blocked its channel, no
-		// later barrier of this checkpoint would unblock the channel (I11).
+		// The checkpoint has already been started or aborted in this subtask, so b is late and is
+		// ignored. Blocking b's channel would be unsafe, because this checkpoint's barriers on all other
+		// channels may already have arrived. No barrier of this checkpoint would then be left to unblock
+		// the channel (I11).
 		return effects, false
 	case a.phase == aligning && b.ID < a.current.ID:
-		// The barrier of a newer checkpoint has already come on another channel. Ids increase on each
-		// channel, so the barrier of b's checkpoint will not follow on that channel. The checkpoint of b
-		// can't be aligned any more.
+		// Ignore b, because its checkpoint can no longer be aligned. Another channel has already
+		// delivered the barrier of a newer checkpoint. Ids increase on each channel, so that channel will
+		// not deliver a barrier with the id of b.
 		return effects, false
 	case a.phase == aligning && b.ID > a.current.ID:
 		// Ids increase on each channel, and b is newer than the current barrier. So the current barrier
@@ -231,10 +238,10 @@ func (a *Aligner) meet(now time.Duration, ch int, b stream.Barrier, effects []Ef
 		a.sent[ch] = true
 		a.unsent--
 	}
-	// Merge the flags of b into the current barrier. If the barrier has overtaken records on one path
-	// from the sources, it overtakes here too. The flag AtCommit says that the barrier lies between
-	// two transactions of a database that the job reads, which is true here only if it is true on
-	// every channel.
+	// Merge the flags of b into the current barrier. The flag Unaligned is set if any channel's
+	// barrier has it: a barrier that has overtaken records on one path from the sources overtakes here
+	// too. The flag AtCommit stays set only if every channel's barrier has it. AtCommit says that the
+	// barrier lies between two transactions of a database that the job reads.
 	a.current.Unaligned = a.current.Unaligned || b.Unaligned
 	a.current.AtCommit = a.current.AtCommit && b.AtCommit
 	a.injected = min(a.injected, now-b.Age)
@@ -255,8 +262,8 @@ func (a *Aligner) begin(now time.Duration, b stream.Barrier) {
 	}
 }
 
-// barrier handles a barrier that is next on its channel. It blocks the channel, unless the barrier
-// is the last one that the checkpoint waits for.
+// barrier is called when the subtask has processed all records before barrier b on channel ch. It
+// blocks the channel, unless b is the last barrier that the checkpoint waits for.
 func (a *Aligner) barrier(now time.Duration, ch int, b stream.Barrier, effects []Effect) []Effect {
 	effects, ok := a.meet(now, ch, b, effects)
 	if !ok {
@@ -277,8 +284,8 @@ func (a *Aligner) barrier(now time.Duration, ch int, b stream.Barrier, effects [
 	return a.startAll(now, effects)
 }
 
-// seen handles a barrier that is queued behind records. It does not block the channel, because
-// those records belong before the snapshot.
+// seen handles the event BarrierSeen: barrier b is in the queue of channel ch, behind unprocessed
+// records. The channel is not blocked yet, because those records belong before the snapshot.
 func (a *Aligner) seen(now time.Duration, ch int, b stream.Barrier, effects []Effect) []Effect {
 	if a.mode == AtLeastOnce {
 		return effects
@@ -290,9 +297,10 @@ func (a *Aligner) seen(now time.Duration, ch int, b stream.Barrier, effects []Ef
 	return a.overtake(now, effects)
 }
 
-// overtake starts the current checkpoint before all its barriers have arrived, if that is allowed.
-// The barrier must be unaligned or past its timeout, and it must have arrived on all strict
-// channels. With Options.AwaitProducers it must also have been seen on all other channels.
+// overtake starts the current checkpoint, if that is allowed, although its barrier has not arrived
+// on all channels. The barrier must be unaligned or past its timeout, and it must have arrived on
+// all strict channels. With Options.AwaitProducers, the barrier must also have arrived or be in the
+// queue (BarrierSeen) on each other channel.
 func (a *Aligner) overtake(now time.Duration, effects []Effect) []Effect {
 	if a.phase != aligning {
 		return effects
@@ -319,8 +327,8 @@ func (a *Aligner) startAll(now time.Duration, effects []Effect) []Effect {
 		return effects
 	}
 	a.phase, a.open = capturing, a.missing
-	// During the capture, the slice a.arrived is true for each channel that has nothing more to
-	// capture.
+	// Capture each channel on which the barrier has not arrived. From here until the capture ends,
+	// a.arrived[ch] means that channel ch has nothing left to capture.
 	for ch, arrived := range a.arrived {
 		if !arrived {
 			effects = append(effects, Effect{Kind: Capture, Channel: ch, Barrier: a.current})
@@ -374,7 +382,8 @@ func (a *Aligner) abortCapture(effects []Effect) []Effect {
 	return append(effects, Effect{Kind: AbortStarted, Barrier: stream.Barrier{ID: a.current.ID, Kind: a.current.Kind}})
 }
 
-// cancel ends checkpoint id, and each older checkpoint that still waits for a barrier.
+// cancel handles the cancellation of the checkpoint with the given id. It aborts that checkpoint,
+// and each older checkpoint whose barrier is still missing on some channel.
 func (a *Aligner) cancel(id stream.CheckpointID, effects []Effect) []Effect {
 	// The cancellation also ends an older checkpoint that is being aligned or captured. The barrier of
 	// the older checkpoint may still be missing on the channel on which the cancellation has come. Ids
@@ -430,8 +439,9 @@ func (a *Aligner) count(now time.Duration, b stream.Barrier, effects []Effect) [
 	if c.arrived++; c.arrived < len(a.arrived) {
 		return effects
 	}
-	// The barrier b has now arrived on all channels. Ids increase on every channel, so the missing
-	// barriers of older checkpoints will never arrive, and those checkpoints are aborted.
+	// The barrier b has now arrived on all channels, so abort the older checkpoints that are still in
+	// progress. Each channel delivers its barriers in the order of their ids. An older barrier that is
+	// still missing on a channel will therefore never arrive.
 	for range i {
 		effects = a.discount(effects)
 	}

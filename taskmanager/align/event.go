@@ -24,9 +24,9 @@ const (
 	// Later, when the barrier reaches the head of the queue, the subtask sends BarrierArrived. If the
 	// aligner has meanwhile emitted Capture for the channel, the subtask sends Captured instead.
 	BarrierSeen
-	// BarrierCancelled reports that checkpoint Barrier.ID will not complete. The cancellation has come
-	// from the subtask upstream of Channel. If Channel is Local, it has come from the JobManager or
-	// from this subtask.
+	// BarrierCancelled reports that checkpoint Barrier.ID will not complete. If a subtask upstream has
+	// sent the cancellation, Channel is the channel on which it has arrived. If the cancellation comes
+	// from the JobManager or from this subtask, Channel is Local.
 	BarrierCancelled
 	// EndOfInput reports that no more records follow on Channel. Barriers still arrive on the channel,
 	// because its producer keeps running until the job's last checkpoint (I47).

@@ -26,15 +26,17 @@ type Core struct {
 	writing []*snapshot // in the order of their ids
 
 	lastAligned stream.CheckpointID // the last checkpoint whose alignment has succeeded
-	forwarded   stream.CheckpointID // the checkpoint of the last Start; 0 after its Abandon
-	stop        stream.CheckpointID // the checkpoint at whose stop barrier the subtask has stopped, or 0
+	// forwarded is the last checkpoint whose barrier the subtask has forwarded (the effect Start). It
+	// is reset to 0 when the core emits Abandon for that checkpoint.
+	forwarded stream.CheckpointID
+	stop      stream.CheckpointID // the checkpoint at whose stop barrier the subtask has stopped, or 0
 
 	leaderless bool // the leader was lost, and no leader has sent a command since
 
-	// deferredFor is the checkpoint of the newest DeferTimers event, or 0 if no such event applies.
-	// The subtask postpones due timers so that it reaches the barrier of that checkpoint sooner. It
-	// begins to do so at the time deferredFrom, and stops when the alignment of the barrier has ended
-	// (see DefersTimers).
+	// deferredFor is the checkpoint for which the subtask postpones due timers, so that it reaches the
+	// checkpoint's barrier sooner. It comes from the newest DeferTimers event, and is 0 if there was
+	// no such event, if the checkpoint was aborted, or if the leader was lost. Timers are postponed
+	// from the time deferredFrom until the alignment of the barrier has ended (see DefersTimers).
 	deferredFor  stream.CheckpointID
 	deferredFrom time.Duration
 
@@ -50,7 +52,8 @@ type delayed struct {
 	since time.Duration
 }
 
-// snapshot is a checkpoint from its Start to its Ack or Discard.
+// snapshot tracks a checkpoint in the state writing. That state begins with the effect Start, and
+// ends with the effect Ack or Discard.
 type snapshot struct {
 	id        stream.CheckpointID
 	writes    int  // number of Written events that are still to come
@@ -58,9 +61,10 @@ type snapshot struct {
 	failed    bool // it was aborted or declined, so it will not be acked
 }
 
-// New returns the core of a subtask. The parameter stopped is true if the subtask restarts from the
-// checkpoint of a stop, because the job has failed before that stop was finished. Such a subtask
-// runs only to commit that checkpoint, and must emit nothing.
+// New returns the core of a subtask. The parameter stopped is true if the subtask only has to
+// finish a stop of the job. That happens if the job has failed after the stop's checkpoint had
+// completed, but before the stop was finished. The subtask then restarts from that checkpoint only
+// to commit it, and must emit nothing.
 func New(o align.Options, stopped bool) Core {
 	c := Core{aligner: align.New(o)}
 	if stopped {
@@ -175,9 +179,10 @@ func (c *Core) receive(e Event) {
 
 // resume passes the delayed barriers to the aligner once the end-of-input hooks have run.
 //
-// The core can hold only one waiting barrier, and the next barrier would replace it. So if a
-// barrier makes the core ask the shell about pending timers and calls (AskReady), the remaining
-// barriers stay delayed until the shell has responded.
+// A barrier that is passed may have to wait for timers and asynchronous calls, and the core then
+// asks the shell about them (AskReady). In that case the remaining barriers stay delayed until the
+// shell has responded. The core can hold only one waiting barrier, so passing the next barrier
+// would replace the one that waits.
 func (c *Core) resume(phase Phase) {
 	for phase != Ending && len(c.delayed) > 0 && !c.asks() {
 		d := c.delayed[0]
@@ -232,15 +237,18 @@ func (c *Core) pass(e Event) {
 // of barriers must first wait for the results of timers and asynchronous calls; see tryStart.
 func (c *Core) endAlignment(f align.Effect) {
 	b := f.Barrier
-	// The coordinator triggers no checkpoint while a stop is in progress. If the subtask is stopped,
-	// the arrival of b therefore shows that the stop has failed, even if the message that aborted the
-	// stop was lost. Clearing c.stop lets the subtask resume.
+	// Clear c.stop, so that a subtask that has paused at a stop barrier resumes. The coordinator
+	// triggers no checkpoint while a stop is in progress. The new barrier b therefore proves that any
+	// earlier stop has failed, even if the message that aborted that stop was lost.
 	c.lastAligned, c.stop, c.waiting = b.ID, 0, nil
 	start := Effect{Kind: Start, Barrier: b, StartDelay: f.StartDelay, Alignment: f.Alignment}
 	waits := b.Kind == stream.TerminalBarrier || b.Kind == stream.StopBarrier || b.ClosesPhase
-	// A checkpoint that has overtaken records can't wait, because the aligner's Capture effects follow
-	// in this same step, and the shell must get the Start before them. The test is only defensive: the
-	// coordinator never lets the barriers that wait overtake records.
+	// The checkpoint starts immediately if its barrier is of a kind that need not wait.
+	//
+	// It also starts immediately if the barrier has overtaken records. The aligner's Capture effects
+	// then follow in this same step, and the shell must get the Start before them. This second
+	// condition is only defensive: if a barrier is of a kind that must wait, the coordinator never
+	// allows it to overtake records.
 	if !waits || c.aligner.Capturing() == b.ID {
 		c.start(start)
 		return
@@ -252,12 +260,14 @@ func (c *Core) endAlignment(f align.Effect) {
 // tryStart starts the checkpoint of the waiting barrier, unless timers or asynchronous calls may
 // still emit results that belong before the barrier.
 //
-// Most barriers need not wait. Their snapshots store the pending timers and calls, and the next
-// checkpoint commits the results.
+// Most barriers need not wait for timers and calls. Their snapshots store the pending timers and
+// calls, and the next checkpoint commits what these emit.
 //
-// No checkpoint follows a stop barrier or a terminal barrier, so the results would never be
-// published if such a barrier did not wait (I27, I28). The exception is a stop for which the
-// coordinator has sent DeferTimers, because the restored job fires the remaining timers.
+// A stop barrier or a terminal barrier must wait, because no checkpoint follows it. Results that
+// were emitted after such a barrier would never be published (I27, I28). While the subtask still
+// has input, a stop barrier waits only for timers, and its snapshot stores the pending calls. If
+// the coordinator has sent DeferTimers for a stop, the wait for timers is limited to MaxTimerWait.
+// The job that is restored from the stop's checkpoint then fires the remaining timers.
 //
 // A barrier that closes a phase of a source must wait too. Otherwise the source would begin its
 // next phase while records of the closed phase were still in flight (I58).
@@ -268,9 +278,9 @@ func (c *Core) tryStart(phase Phase) {
 	b := c.waiting.Barrier
 	switch terminal := b.Kind == stream.TerminalBarrier; {
 	case b.Kind == stream.StopBarrier && b.ID == c.deferredFor && c.now >= c.deferredFrom && phase != Ending:
-		// The coordinator has sent DeferTimers for this stop, and MaxTimerWait has passed since that
-		// event. So the barrier waits no longer. The snapshot stores the remaining timers, and they fire
-		// when a job is restored from that snapshot.
+		// The stop barrier no longer waits for due timers, because the coordinator has sent DeferTimers
+		// for it and MaxTimerWait has passed since then. The snapshot stores the remaining timers, and
+		// they fire when a job is restored from that snapshot.
 		c.startWaiting()
 	case phase == Expiring || phase == Ending:
 		// The end of the input has made all event-time timers due, and the end-of-input hooks run
@@ -372,16 +382,17 @@ func (c *Core) loseLeader() {
 }
 
 // abort ends the checkpoints whose ids are in the range [first, last], in whichever state they are.
-// It also drops the delayed barriers of older checkpoints. The aligner would ignore those barriers
-// anyway, because after the abort it accepts only ids above that range.
+// It also drops any barrier in the state delayed whose id is below that range. The aligner would
+// ignore such a barrier anyway, because after the abort the aligner accepts only ids above the
+// range.
 func (c *Core) abort(first, last stream.CheckpointID) {
 	c.delayed = slices.DeleteFunc(c.delayed, func(d delayed) bool { return d.Barrier.ID <= last })
 	if first <= c.deferredFor && c.deferredFor <= last {
 		c.deferredFor = 0
 	}
-	// The aligner reports only the checkpoint that it has started last as aborted. Older checkpoints
-	// of the range may still be in the state writing, so the core marks the whole range as failed
-	// itself.
+	// The core itself marks the whole range as failed, because several checkpoints of the range may be
+	// in the state writing. The aligner would report the abort of only the newest checkpoint that it
+	// has started.
 	c.fail(first, last)
 	c.pass(Event{Kind: BarrierCancelled, Channel: align.Local, Barrier: stream.Barrier{ID: last}})
 }
@@ -415,11 +426,13 @@ func (c *Core) abandon() {
 	c.forwarded = 0
 }
 
-// cancel ends and declines checkpoint id, whose barrier has not been forwarded. It sends a
-// cancellation downstream, because a subtask there may have got the barrier on another channel, and
-// would wait for it on the channel from this subtask (I11). cancel also drops the waiting barrier
-// if that barrier belongs to this checkpoint or an older one. Forwarding the barrier after the
-// cancellation would break the rule that the ids on a channel increase (I9).
+// cancel ends and declines checkpoint id, whose barrier has not been forwarded. It also sends a
+// cancellation downstream. A subtask there may have got the checkpoint's barrier on another
+// channel, and would otherwise keep waiting for the barrier from this subtask (I11).
+//
+// If c.waiting holds the barrier of this checkpoint or of an older one, cancel drops that barrier.
+// The ids on a channel must increase (I9), so that barrier can't be forwarded after the
+// cancellation.
 func (c *Core) cancel(id stream.CheckpointID, reason error) {
 	if c.waiting != nil && c.waiting.Barrier.ID <= id {
 		c.waiting = nil

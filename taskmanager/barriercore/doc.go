@@ -37,16 +37,18 @@
 //     snapshot does not record how far a hook has got, so a restore would repeat results that have
 //     been committed (I8).
 //   - Three kinds of barriers wait until due timers have fired and asynchronous calls have finished
-//     (Core.tryStart). The first kind is the stop barrier, which belongs to the savepoint with
-//     which a job is stopped. The second is the terminal barrier, which is the last barrier of a
-//     job whose input has ended. The third kind closes a phase of a source. For example, a source
-//     may read the rows of a table in one phase, and the table's change log in the next. Such a
-//     phase has nothing to do with the type Phase. If these barriers did not wait, no later
-//     checkpoint would commit the results of the timers and calls in time (I27, I28, I58).
+//     (Core.tryStart), because the results can't be left to a later checkpoint (I27, I28, I58). The
+//     first kind is the stop barrier, which belongs to the savepoint with which a job is stopped.
+//     While the subtask still has input, that barrier waits only for the timers. The second is the
+//     terminal barrier, which is the last barrier of a job whose input has ended. No checkpoint
+//     follows either of them. The third kind closes a phase of a source. For example, a source may
+//     read the rows of a table in one phase, and the table's change log in the next. All results of
+//     one phase must be committed before the next phase begins. A source's phases have nothing to
+//     do with the type Phase.
 //   - Due timers normally fire before the next record is processed, so they delay any barrier that
-//     is queued behind that record. Firing them all can take hours. The delay is therefore limited
-//     to MaxTimerWait if the checkpoint is for a savepoint, an upgrade or a rescale
-//     (Core.DefersTimers).
+//     is queued behind that record. Firing all due timers can take hours. If the checkpoint is for
+//     a savepoint, an upgrade or a rescale, timers may therefore delay its barrier by at most
+//     MaxTimerWait. The remaining timers are then deferred (Core.DefersTimers).
 //   - After a stop barrier the subtask emits nothing, unless the stop fails (Core.Stopped). The job
 //     that is later restored from the stop's checkpoint emits the remaining results instead (I27).
 //   - A failed write declines the checkpoint (Core.written), so no checkpoint completes with a part

@@ -32,7 +32,7 @@ const (
 
 	// The core passes the events of this group to the aligner. align.EventKind describes them in full.
 	BarrierArrived   // Barrier is next on Channel
-	BarrierInjected  // Barrier was triggered in a subtask without channels
+	BarrierInjected  // the JobManager has triggered Barrier; the subtask has no inputs
 	BarrierSeen      // Barrier is queued on Channel, behind unprocessed records
 	BarrierCancelled // a cancellation of checkpoint Barrier.ID has come on Channel
 	EndOfInput       // no more records follow on Channel
@@ -67,7 +67,7 @@ const MaxTimerWait = time.Second
 // Event is an input of Core.Step.
 type Event struct {
 	Kind  EventKind
-	Phase Phase // set for all events
+	Phase Phase // the subtask's current phase; the shell sets it in every event
 
 	Channel   int
 	Barrier   stream.Barrier
@@ -86,11 +86,13 @@ const (
 	Block EffectKind = iota + 1
 	// UnblockAll tells the shell to read all channels again.
 	UnblockAll
-	// InputEnded says that every channel has ended. It comes once.
+	// InputEnded says that all input channels have ended. The core emits this effect only once.
 	InputEnded
 
-	// Wait says that the alignment of Barrier has ended, but its checkpoint can't start yet. While
-	// Core.BarrierWaiting is true, the shell sends Retry after each piece of work.
+	// Wait says that the alignment of Barrier has ended, but that its checkpoint has not started.
+	// Results that belong before the barrier may still be to come. While Core.BarrierWaiting is true,
+	// the shell sends Retry after each piece of work that may have held up the barrier, such as the
+	// firing of timers.
 	Wait
 	// AskReady asks whether the subtask has fired the timers and finished the asynchronous calls that
 	// Barrier waits for. It is the last effect of its step, and the shell responds with ReadyKnown.
@@ -107,9 +109,10 @@ const (
 	// StoreCapture tells the shell to store the captured records of all channels, and to send Written
 	// afterwards.
 	StoreCapture
-	// Abandon says that the checkpoint of the last Start will not complete. The shell drops any
-	// captured records. If the checkpoint's barrier is still queued in the subtask's output buffers,
-	// the shell no longer lets it overtake the records there.
+	// Abandon says that the most recently started checkpoint (see the effect Start) will not complete.
+	// The shell drops any captured records. The checkpoint's barrier may still be queued in the
+	// subtask's output buffers. If so, the shell no longer lets the barrier overtake the records ahead
+	// of it.
 	Abandon
 	// Ack tells the shell to acknowledge the snapshot, because all its parts are durable.
 	Ack
