@@ -59,10 +59,11 @@ type PhaseReported struct {
 	// Finished says that the subtask is waiting for a checkpoint that closes a phase. A source's split
 	// enumerator sets Finished when all its readers have finished the current phase.
 	//
-	// A reader sets Finished while it pauses for one of two reasons. The first is that the last
-	// barrier fell inside a transaction of the source's database. The reader then pauses at the end of
-	// a transaction, so that the next barrier falls between two transactions. The second reason is
-	// that a join downstream must emit its remaining results.
+	// A reader also sets Finished to ask for such a checkpoint in the middle of a phase, in two cases.
+	// In the first, the last barrier fell inside a transaction of the source's database. The reader
+	// then pauses at the end of a transaction, so that the next barrier falls between two
+	// transactions. In the second, the reader pauses so that a join downstream can catch up
+	// (Acked.Backlog).
 	Finished bool
 }
 

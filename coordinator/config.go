@@ -82,8 +82,9 @@ type Config struct {
 	// interval is at most maxDeferInterval.
 	CostlyWrites bool
 	// LocalFolder means that the checkpoint folder is on a file system, and not in an object store.
-	// Such a folder can go missing, so the coordinator checks that it exists before failed checkpoints
-	// may restart the job (folder.go).
+	// Such a folder can go missing, and a restart would then find nothing to restore. So when too many
+	// checkpoints have failed, the coordinator lets the job restart only if the folder still exists
+	// (folder.go).
 	LocalFolder bool
 }
 

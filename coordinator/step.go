@@ -189,7 +189,7 @@ type role uint8
 const (
 	inner  role = iota
 	root        // has no inputs, so barriers are injected here
-	source      // runs a source, but has inputs; ends before the terminal checkpoint
+	source      // runs a source, and gets barriers from the source's enumerator
 	rootSource
 )
 

@@ -23,9 +23,9 @@ const (
 	// has failed to start. The delay is long because the cause is likely to last, and nothing waits
 	// for that worker.
 	copyStartRetry = 30 * time.Second
-	// copyReportShare limits how long a new leader waits for TaskManagers to report their standby
-	// copies. The limit is Config.CopiesPause divided by copyReportShare. By default the limit is 2 s,
-	// twice the longest interval at which a TaskManager looks for the leader.
+	// copyReportShare is a divisor: a new leader waits at most Config.CopiesPause / copyReportShare
+	// for TaskManagers to report their standby copies. By default that is 2 s. A TaskManager looks for
+	// the leader at least once a second, so it has time to report.
 	copyReportShare = 5
 	// avoidFor is how long new standby copies avoid a TaskManager that has failed to keep a copy. The
 	// slot pool still chooses such a TaskManager if no other candidate is suitable.

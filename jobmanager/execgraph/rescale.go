@@ -307,9 +307,9 @@ func (s *step) replaceGraph() {
 	if s.slotsMissingSince = (time.Time{}); s.missingSlots() {
 		s.slotsMissingSince = s.now
 	}
-	// If slots are missing or unconfirmed, the new job graph can't be deployed until the job has
-	// requested slots again. releaseOldSlots sends that request, so it is called now. In all other
-	// cases it is called only after the deployment.
+	// releaseOldSlots is normally called after the deployment. But it also requests the job's slots
+	// again. The deployment needs that request if a slot is missing, or if a new leader's slot pool
+	// has not confirmed the job's slots yet. In those cases, call it now.
 	if s.missingSlots() || s.slotsUnconfirmed {
 		s.releaseOldSlots()
 	}

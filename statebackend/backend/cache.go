@@ -77,9 +77,9 @@ const (
 	// buffers.
 	pieceSize = 2 << 20
 	maxPieces = 16
-	// maxDownloads is the greatest number of files that the run lists of a worker download in the
-	// background at the same time. Most files are small, and opening a file takes a round trip.
-	// Keeping maxPieces requests in flight therefore takes more than maxPieces files.
+	// maxDownloads limits how many restored files a worker downloads in the background at the same
+	// time. It is greater than maxPieces because most files are small. A small file spends much of its
+	// time being opened, and has no request for a piece in flight meanwhile.
 	maxDownloads = 32
 	// maxPreloads is the number of large files that are preloaded at the same time. That many files
 	// are enough to use all the parallel requests that maxPieces allows. If more files were preloaded

@@ -70,9 +70,10 @@ func (c *Cuts) freeze(id stream.CheckpointID, full, last bool) (*Snapshot, error
 // Resolve tells the table which cuts have become durable or have failed, oldest first. It also
 // switches the cold tier to the current run list.
 //
-// The cold tier must have the runs of exactly those cuts that the table knows to be durable.
-// List.place adds the run of a cut and marks the cut as durable in one step, with List.mu locked.
-// Resolve therefore holds List.mu while it checks the cuts and switches the cold tier.
+// The cold tier must have the runs of exactly those cuts that the table knows to be durable, or
+// reads of a list state would double or miss elements (see Cold). Resolve therefore holds List.mu
+// during both steps. Otherwise List.place could make a cut durable between them, and only the cold
+// tier would learn of it.
 func (c *Cuts) Resolve() {
 	cold := &c.list.cold
 	if !cold.outdated() && (len(c.flying) == 0 || c.flying[0].Phase() == Writing) {

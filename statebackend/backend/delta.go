@@ -21,9 +21,9 @@ import (
 // anchor give the same state in both lists, even if one list has merged some of them. So only the
 // runs after the anchor need to be read.
 //
-// A rebase never merges the newest run of a list. That run can therefore serve as the anchor, and
-// the result of the rebase comes before it. So even a large rebase in the running job usually adds
-// nothing that must be read.
+// Even a large rebase usually adds nothing that must be read, because a rebase leaves out the
+// newest run. Suppose that the old list is A B C, and that the job then merges A and B, and appends
+// D. The new list is AB C D. The anchor is C, so only D is read, however large AB is.
 //
 // In two cases the difference can't be computed, and the state must be loaded again. First, there
 // is no anchor if all runs have been replaced, for example by a full cut. Second, if a state has a

@@ -73,7 +73,7 @@ type Preloader struct {
 	// mu lets a restore read p.copies without holding the semaphore p.turn, so that the restore does
 	// not wait for a running download. Code that changes p.copies must hold both p.turn and mu.
 	mu     sync.Mutex
-	copies map[copyID]*runCopy // the local copies of runs, whose files are in Runs.Dir
+	copies map[copyID]*runCopy // the local copies of runs, in the preloader's folder
 }
 
 // preloaded holds a table that a preloader has filled, together with the runs whose entries it has

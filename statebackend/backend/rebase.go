@@ -271,9 +271,9 @@ func (l *List) mergeNewest(ctx context.Context) (written int64, err error) {
 		young := list[first:]
 		allowed := max(minRuns, maxOverlap-list[:first].Overlap())
 		from, to := young.PlanSmall(allowed, mergeNewestBytes)
-		// If the planned merge begins with a restored run, the job has restarted recently, and the job's
-		// output is waiting for this checkpoint. To keep that wait short, plan the merge again with as
-		// few runs as possible.
+		// A merge that begins with a restored run is a sign that the job has restarted recently. The
+		// job's output is then waiting for this checkpoint. To keep that wait short, plan the merge again
+		// with as few runs as possible.
 		if from < to && !entries[first+from].own {
 			from, to = young.PlanSmall(allowed, 0)
 		}

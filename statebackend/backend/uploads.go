@@ -20,10 +20,9 @@ type uploads struct {
 	// is added to the list or discarded. It is nil if there is no such run.
 	merged *entry
 
-	// The fields ack and first let retractAck undo an ack that was prepared but will not be sent. The
-	// field ack is the checkpoint id of the most recently prepared ack. The field first names the
-	// objects that this ack lists and that no earlier ack has listed. retractAck marks those objects
-	// as unlisted again.
+	// These two fields let retractAck undo an ack that was prepared but will not be sent. uploads.ack
+	// is the checkpoint id of the most recently prepared ack. uploads.first has the objects that this
+	// ack lists and no earlier ack has listed. retractAck marks those objects as unlisted again.
 	ack   stream.CheckpointID
 	first []string
 }

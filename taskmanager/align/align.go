@@ -76,7 +76,7 @@ type Aligner struct {
 	// that is being captured becomes true when the capture ends.
 	arrived []bool
 	ended   []bool // by channel: EndOfInput has arrived
-	sent    []bool // by channel: the current barrier is in the queue, or has arrived
+	sent    []bool // by channel: the producer has sent the current barrier; it may still be queued
 	unsent  int    // number of channels on which the current barrier has not been sent
 	missing int    // number of channels on which the current barrier has not arrived
 	strict  int    // number of strict channels on which the current barrier has not arrived
