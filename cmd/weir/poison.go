@@ -198,7 +198,7 @@ func poisonHints(j *api.Job) []string {
 	if p.Source != nil {
 		where := "at "
 		if p.Source.InFlightTo != "" {
-			where = "in flight "
+			where = "" // the position itself says that the record is in flight
 		}
 		what = fmt.Sprintf("poison record %s%s; %s", where, positionLine(p.Source), crashLine(p))
 	}
