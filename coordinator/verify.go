@@ -114,7 +114,7 @@ func (c *Coordinator) resumeVerification(now time.Time, e TookOver) {
 		if len(s.Damaged) > 0 || len(s.Repaired) > 0 && s.Repaired[0].RepairedAtMs >= s.BeganAtMs {
 			v.begin(time.UnixMilli(s.BeganAtMs))
 		}
-		for path := range storedFiles(&c.completed[n-1]) { // map order does not affect the result
+		for path := range storedFiles(&c.completed[n-1]) { // the order does not matter
 			v.read[path] = path < v.state.NextFile
 		}
 	}
@@ -203,7 +203,7 @@ func (v *verification) end(now time.Time) {
 	s := v.state
 	s.ProvedAtMs, s.SinceMs, s.BeganAtMs = now.UnixMilli(), s.BeganAtMs, 0
 	s.CheckpointId, s.Files, s.Bytes = v.target, s.FilesRead, s.BytesRead
-	for path := range v.ofTarget { // the map's iteration order does not affect the result
+	for path := range v.ofTarget { // the order does not matter
 		// s.CheckpointId may name the checkpoint v.target only if the pass has read all files of that
 		// checkpoint. The pass may have skipped some, because it does not read a file that the newest
 		// checkpoint no longer lists.

@@ -177,7 +177,7 @@ type Core struct {
 	// checkpointed is when the newest checkpoint was triggered.
 	checkpointed time.Time
 	deployedAt   time.Time
-	failedAt     time.Time // the newest failure that has a place
+	failedAt     time.Time // when an operator or a worker last failed; see notePlace
 	// expired counts the checkpoints that have timed out since the last one that has completed.
 	expired int
 	stalled bool // a checkpoint has timed out since the last deployment

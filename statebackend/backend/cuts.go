@@ -72,8 +72,8 @@ func (c *Cuts) freeze(id stream.CheckpointID, full, last bool) (*Snapshot, error
 //
 // The cold tier must have the runs of exactly those cuts that the table knows to be durable, or
 // reads of a list state would double or miss elements (see Cold). Resolve therefore holds List.mu
-// during both steps. Otherwise List.place could make a cut durable between them, and only the cold
-// tier would learn of it.
+// while it checks the cuts and switches the cold tier. Otherwise List.place could make a cut
+// durable in between, and only the cold tier would learn of it.
 func (c *Cuts) Resolve() {
 	cold := &c.list.cold
 	if !cold.outdated() && (len(c.flying) == 0 || c.flying[0].Phase() == Writing) {

@@ -72,7 +72,7 @@ func (p *packing) of(id stream.CheckpointID) *openPack {
 // packs that have no files. A pack is old if its checkpoint precedes id by more than lostAfter
 // checkpoints.
 func (p *packing) join(id stream.CheckpointID) {
-	for old, o := range p.open { // map order does not affect the result
+	for old, o := range p.open { // the order does not matter
 		if old+lostAfter < id && len(o.parts) == 0 {
 			delete(p.open, old)
 		}

@@ -111,7 +111,7 @@ const (
 // retry calls f until it succeeds or its error is definite, for at most limit.
 func retry(ctx context.Context, limit time.Duration, f func() error) error {
 	late := time.Now().Add(limit)
-	retry := backoff.Backoff{Initial: firstPause, Max: maxPause}
+	pause := backoff.Backoff{Initial: firstPause, Max: maxPause}
 	for {
 		if err := context.Cause(ctx); err != nil {
 			return err
@@ -120,7 +120,7 @@ func retry(ctx context.Context, limit time.Duration, f func() error) error {
 		if err == nil || definite(err) || time.Now().After(late) {
 			return err
 		}
-		if cause := retry.Wait(ctx); cause != nil {
+		if cause := pause.Wait(ctx); cause != nil {
 			return fmt.Errorf("%w: %w", cause, err)
 		}
 	}

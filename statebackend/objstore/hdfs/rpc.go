@@ -321,13 +321,13 @@ func (u *rpcUpload) Write(p []byte) (int, error) {
 
 func (u *rpcUpload) close(ctx context.Context) error {
 	late := time.Now().Add(u.r.limit.response)
-	retry := backoff.Backoff{Initial: firstPause, Max: maxPause}
+	pause := backoff.Backoff{Initial: firstPause, Max: maxPause}
 	for {
 		err := u.f.Close()
 		if !hdfs.IsErrReplicating(err) || time.Now().After(late) {
 			return u.r.done(u.s, err)
 		}
-		if cause := retry.Wait(ctx); cause != nil {
+		if cause := pause.Wait(ctx); cause != nil {
 			return errors.Join(cause, u.r.done(u.s, nil))
 		}
 	}
