@@ -4,11 +4,15 @@ package cluster
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
@@ -80,7 +84,8 @@ func (a *ledger) awaitReleased(id string) *api.Job {
 func (a *ledger) checkEnding(r harness.Result, dropped string) {
 	a.t.Helper()
 	_, last, found := strings.Cut(r.Stderr, "\ndropped: "+dropped)
-	for _, line := range slices.Collect(strings.Lines(last))[1:] {
+	_, rest, _ := strings.Cut(last, "\n")
+	for line := range strings.Lines(rest) {
 		found = found && (strings.HasPrefix(line, "kept: ") || strings.HasPrefix(line, "  "))
 	}
 	if !found || strings.Count(r.Stderr, "kept: ") != 1 || strings.Count(r.Stderr, " is dropped")+strings.Count(r.Stderr, " loses what") > 1 {
@@ -144,6 +149,7 @@ func TestStartKeepsDroppedState(t *testing.T) {
 	a := newLedger(t, "jobstore.max-capacity=1", "execution.state-recovery.refuse-drop=true")
 	first := a.run("-Dexecution.checkpointing.savepoint-dir="+a.Dir+"/savepoints", "-Dexecution.checkpointing.savepoint-interval=1s",
 		"-Dexecution.checkpointing.savepoint-retention=10")
+	booked := time.Now()
 	path := a.Must("savepoint", first, a.Dir+"/own").LastLine()
 	harness.CheckError(t, a.Run(a.with([]string{"check", "-s", path, refuseDrop}, "--renamed")...), 5, "Cents", "without that setting")
 	run := func(flags ...string) harness.Result {
@@ -152,24 +158,22 @@ func TestStartKeepsDroppedState(t *testing.T) {
 	allow := advicetest.Command(t, run().Stderr, advice.AllowDrop())
 	var r harness.Result
 	harness.Until(t, "a job starts from a scheduled savepoint before that expires", func() bool {
-		scheduled, _ := filepath.Glob(a.Dir + "/savepoints/*/_metadata") // the pattern is valid
-		if len(scheduled) == 0 {
+		// If the job was slow to start, its first savepoint precedes all records, and has no values to drop.
+		s := a.Describe(first).Schedule
+		if s == nil || s.NewestAt == nil || !s.NewestAt.After(booked) {
 			return false
 		}
-		path = filepath.Dir(scheduled[0])
+		path = s.Newest
 		r = run(strings.Fields(allow)...)
 		return r.Code == 0
 	})
 	a.checkEnding(r, "the field Cents")
 	next := r.LastLine()
 	a.awaitReleased(next)
-	seen := map[string]bool{}
-	harness.Until(t, "later savepoints have expired", func() bool {
-		now, _ := filepath.Glob(a.Dir + "/savepoints/*/_metadata")
-		for _, at := range now {
-			seen[at] = true
-		}
-		return len(seen) > len(now)+1
+	later := a.AwaitJob(first, "has a later savepoint", func(j *api.Job) bool { return j.Schedule.Newest != path }).Schedule.Newest
+	harness.Until(t, "that savepoint has expired", func() bool {
+		_, err := os.Stat(filepath.Join(later, "_metadata"))
+		return errors.Is(err, fs.ErrNotExist)
 	})
 	a.Must("cancel", first)
 	back := a.Follow(r.Stderr, advice.UndoStartWithProgram(next, path), "PROGRAM", a.program, "ARGS", exit.Quote("--out", a.out))
