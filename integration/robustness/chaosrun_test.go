@@ -27,6 +27,9 @@ const ledgerPipelines = 3
 // files of about a MiB that stay for many checkpoints.
 const ledgerBallast = 8 << 10
 
+// maxRepeats limits how often in a row a fault is repeated because its target may have disappeared.
+const maxRepeats = 3
+
 // fastRecovery has the settings of the runs that measure no pauses.
 var fastRecovery = []string{
 	"execution.checkpointing.interval=500ms",
@@ -54,6 +57,7 @@ type chaosRun struct {
 	standby standby  // the target of the current fault, if that is one of copyNemeses
 
 	current    injection
+	repeats    int         // how often the current fault has been repeated
 	injections []injection // the faults that have hit their target
 	violations []string
 }
@@ -64,6 +68,7 @@ type injection struct {
 	began   time.Time
 	lasting bool          // the fault stayed until the job had published results
 	pause   time.Duration // until those results, from the start of a lasting fault or the end of another
+	mayMiss bool          // the job's own progress may have removed the fault's target
 }
 
 // newChaosRun starts a cluster, and a job that leaves the slots of one TaskManager free. Each pipeline
@@ -160,6 +165,12 @@ func (h *chaosRun) inject(x nemesis) (failures int) {
 		h.awaitCovered()
 	}
 	failures = h.checkFailures(x)
+	if !hit && h.current.mayMiss && h.repeats < maxRepeats {
+		h.t.Log("    the fault is repeated, because its target may have disappeared")
+		h.repeats++
+		defer func() { h.repeats-- }()
+		return failures + h.inject(x)
+	}
 	if !hit {
 		h.violate("the fault did not hit its target")
 		return failures

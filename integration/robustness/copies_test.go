@@ -304,6 +304,9 @@ func (h *chaosRun) spoilCopies(spoil func(path string, size int64) error) (files
 
 // moveToDamagedCopies damages the copies, and then loses the host of their subtasks. It reports whether
 // a worker has come across the damage, which also shows that restores read copies.
+//
+// The job keeps running meanwhile. If it completes another checkpoint before the loss, a merge may have
+// replaced all damaged files in that checkpoint. The restore then has no damage to find.
 func (h *chaosRun) moveToDamagedCopies(damage func(path string, size int64) error) bool {
 	warnings := func() (n int) {
 		for _, path := range h.filesOf(h.standby.keeper, "logs/JOB/*") {
@@ -315,6 +318,9 @@ func (h *chaosRun) moveToDamagedCopies(damage func(path string, size int64) erro
 	before := warnings()
 	h.spoilCopies(damage)
 	h.moveToCopies()
+	restored := h.running().Checkpoints.RestoredFrom
+	isOlder := func(c api.Copy) bool { return c.Checkpoint < restored.ID }
+	h.current.mayMiss = restored != nil && slices.ContainsFunc(h.covered.Copies.Slots, isOlder)
 	return warnings() > before
 }
 
