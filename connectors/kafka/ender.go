@@ -275,9 +275,8 @@ func (e *ender) abort(ctx context.Context, match func(name string) bool) (n int,
 	}
 	left := slices.DeleteFunc(open.TransactionalIDs(), func(name string) bool { return open[name].State != ongoing || !match(name) })
 	// A fence that is cut off after its first request leaves an epoch that outcome finds ambiguous.
-	lingering, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	lingering, cancel := linger(ctx)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(askTimeout, cancel) })()
 	errs := make([]error, len(left))
 	each(len(left), func(i int) {
 		err := e.checkLeaders(ctx, left[i])
@@ -294,6 +293,18 @@ func (e *ender) abort(ctx context.Context, match func(name string) bool) (n int,
 		}
 	}
 	return n, errors.Join(append(errs, err)...)
+}
+
+// linger returns a context that ends askTimeout later than ctx. It is for a series of requests that
+// raise the epoch of a transactional id. If the end of an attempt interrupted the series, outcome and
+// wasFenced would take a committed transaction for an aborted one.
+func linger(ctx context.Context) (context.Context, context.CancelFunc) {
+	lingering, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(askTimeout, cancel) })
+	return lingering, func() {
+		stop()
+		cancel()
+	}
 }
 
 // forgets reports whether the brokers no longer know a transactional id.

@@ -245,12 +245,18 @@ func keepConnections() kgo.Opt { return kgo.ConnIdleTimeout(9 * time.Minute) }
 // begin registers a transactional id, which fences its previous producer. again means that the id
 // was used before.
 func (t *transactions) begin(ctx context.Context, name string, again bool) (*transaction, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, fmt.Errorf("begin transaction %s: %w", name, err)
+	}
 	if again {
 		// With the first protocol, the end of a transaction does not raise the epoch. If the new
 		// transaction is aborted, a query for the previous one (see outcome) would take that abort
 		// for its own. So the epoch is raised by three, more than the end of the previous
 		// transaction can have raised it. The client adds the third. With the second protocol,
 		// one step would look like a termination; see wasFenced.
+		var cancel context.CancelFunc
+		ctx, cancel = linger(ctx)
+		defer cancel()
 		for range 2 {
 			if err := t.ender.fence(ctx, name); err != nil {
 				return nil, t.session.classify(fmt.Errorf("use transactional id %s again: %w", name, err))
@@ -285,7 +291,7 @@ func (t *transactions) open() (*transaction, error) {
 	if t.current != nil {
 		return t.current, nil
 	}
-	m := <-t.ready // begin returns when the attempt ends, at the latest
+	m := <-t.ready // begin returns soon after the attempt ends, at the latest
 	if ctx := t.session.ctx; t.idle && m.err == nil && t.ender.forgets(ctx, m.t.name) {
 		t.done.Go(m.t.client.Close)
 		m.t, m.err = t.begin(ctx, m.t.name, false)

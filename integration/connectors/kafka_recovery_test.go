@@ -150,23 +150,39 @@ func (s *sinkSubtask) opened() *sinkSubtask {
 
 func (s *sinkSubtask) prepare(values ...string) *metapb.SubtaskSnapshot {
 	s.b.t.Helper()
+	snapshot, err := s.tryPrepare(values...)
+	s.b.ok(err)
+	return snapshot
+}
+
+func (s *sinkSubtask) tryPrepare(values ...string) (*metapb.SubtaskSnapshot, error) {
 	for _, v := range values {
-		s.b.ok(s.w.Write(v))
+		if err := s.w.Write(v); err != nil {
+			return nil, err
+		}
 	}
 	s.last++
-	s.b.ok(s.w.(operator.Preparer).Prepare(s.last))
+	if err := s.w.(operator.Preparer).Prepare(s.last); err != nil {
+		return nil, err
+	}
 	snapshot := &metapb.SubtaskSnapshot{}
 	s.setup.Snapshot(snapshot)
-	return snapshot
+	return snapshot, nil
 }
 
 func (s *sinkSubtask) publish(values ...string) *metapb.SubtaskSnapshot {
 	s.b.t.Helper()
-	snapshot := s.prepare(values...)
-	if c, ok := s.w.(operator.Committer); ok {
-		s.b.ok(c.Commit(s.last))
-	}
+	snapshot, err := s.tryPublish(values...)
+	s.b.ok(err)
 	return snapshot
+}
+
+func (s *sinkSubtask) tryPublish(values ...string) (*metapb.SubtaskSnapshot, error) {
+	snapshot, err := s.tryPrepare(values...)
+	if c, ok := s.w.(operator.Committer); ok && err == nil {
+		err = c.Commit(s.last)
+	}
+	return snapshot, err
 }
 
 // lacks returns the result of CheckTarget.

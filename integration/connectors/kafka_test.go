@@ -58,6 +58,7 @@ func TestKafka(t *testing.T) {
 		{"exactly once", testKafkaExactlyOnce}, // kills the broker
 		{"racks", testRacks}, {"transactions v1", testTransactionsV1}, {"recovery v1", testKafkaRecovery},
 		{"terminated v1", testTerminated}, {"not terminated v1", testNotTerminated},
+		{"ended while registering v1", testEndedWhileRegistering},
 		{"idle", testIdleSink}, // these reconfigure the cluster
 	} {
 		t.Run(x.name, func(t *testing.T) {

@@ -3,14 +3,17 @@
 package connectors
 
 import (
+	"context"
 	"crypto/rand"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/weirstream/weir/connectors/kafka"
 	"github.com/weirstream/weir/internal/snapshot/position"
@@ -70,6 +73,50 @@ func testNotTerminated(t *testing.T, b *broker) {
 			upgraded := s.subtask(s.sink(kafka.TransactionTimeout(10*time.Minute)), &operator.Runtime{}, snapshot).opened()
 			b.says(upgraded.warned(), "")
 			upgraded.close()
+		}
+	}
+}
+
+// registrationHook is called for each response to the registration of a transactional id.
+type registrationHook func()
+
+// OnBrokerRead implements kgo.HookBrokerRead.
+func (h registrationHook) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	if key == int16(kmsg.InitProducerID) {
+		h()
+	}
+}
+
+// testEndedWhileRegistering ends an attempt after each of the requests with which the sink uses an id
+// again. No committed transaction may then look aborted or terminated. The test needs the first
+// protocol, because with the second one the sink registers an id only once.
+func testEndedWhileRegistering(t *testing.T, b *broker) {
+	for last := int32(4); last <= 9; last++ { // the first few registrations are those of new ids
+		s := b.newScene()
+		var endAttempt context.CancelFunc
+		var responses atomic.Int32
+		hook := registrationHook(func() {
+			if responses.Add(1) == last {
+				endAttempt()
+			}
+		})
+		job := s.subtask(s.sink(kafka.ClientOptions(kgo.WithHooks(hook))), &operator.Runtime{})
+		job.rt.Context, endAttempt = context.WithCancel(job.rt.Context)
+		job.opened()
+		var committed []*metapb.SubtaskSnapshot
+		for job.rt.Context.Err() == nil {
+			snapshot, err := job.tryPublish("record")
+			if err == nil {
+				committed = append(committed, snapshot)
+			} else if job.rt.Context.Err() == nil {
+				t.Fatal(err)
+			}
+		}
+		job.close()
+		for _, snapshot := range committed {
+			restored := s.subtask(s.sink(), &operator.Runtime{}, snapshot).opened()
+			b.says(restored.warned(), "")
+			restored.close()
 		}
 	}
 }
