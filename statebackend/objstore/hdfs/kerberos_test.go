@@ -43,6 +43,10 @@ func TestKerberos(t *testing.T) {
 						t.Fatal("the delegation token was not replaced within a minute")
 					}
 				}
+				w.token = first // it has expired, and the next operation is one that is not retried
+				if err := s.drop(t.Context(), newDraft(s.path("z"), "")); err != nil {
+					t.Error(err)
+				}
 			} else {
 				way[*rpc](t, s)
 			}

@@ -79,10 +79,14 @@ func (w *web) ask(ctx context.Context, method, op, path string, into any, params
 	w.mu.Unlock()
 	for i := range w.nodes {
 		n := (first + i) % len(w.nodes)
-		if location, err = w.askNode(ctx, w.nodes[n], method, op, path, into, params); err == nil || context.Cause(ctx) != nil {
+		location, err = w.askNode(ctx, w.nodes[n], method, op, path, into, params)
+		var r *refusal
+		if errors.As(err, &r) && r.tokenExpired() { // the request had no effect, and the next one gets a new token
+			location, err = w.askNode(ctx, w.nodes[n], method, op, path, into, params)
+		}
+		if err == nil || context.Cause(ctx) != nil {
 			return location, err
 		}
-		var r *refusal
 		if errors.As(err, &r) && !r.elsewhere() {
 			return "", err
 		}
