@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/weirstream/weir/connectors/kafka"
+	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/internal/snapshot/position"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
@@ -93,7 +94,8 @@ func (h registrationHook) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _
 func testEndedWhileRegistering(t *testing.T, b *broker) {
 	for last := int32(4); last <= 9; last++ { // the first few registrations are those of new ids
 		s := b.newScene()
-		var endAttempt context.CancelFunc
+		attempt, endAttempt := context.WithCancel(t.Context())
+		defer endAttempt()
 		var responses atomic.Int32
 		hook := registrationHook(func() {
 			if responses.Add(1) == last {
@@ -101,14 +103,14 @@ func testEndedWhileRegistering(t *testing.T, b *broker) {
 			}
 		})
 		job := s.subtask(s.sink(kafka.ClientOptions(kgo.WithHooks(hook))), &operator.Runtime{})
-		job.rt.Context, endAttempt = context.WithCancel(job.rt.Context)
+		job.rt.Context = connector.WithNotes(attempt)
 		job.opened()
 		var committed []*metapb.SubtaskSnapshot
-		for job.rt.Context.Err() == nil {
+		for attempt.Err() == nil {
 			snapshot, err := job.tryPublish("record")
 			if err == nil {
 				committed = append(committed, snapshot)
-			} else if job.rt.Context.Err() == nil {
+			} else if attempt.Err() == nil {
 				t.Fatal(err)
 			}
 		}
