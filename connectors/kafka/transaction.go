@@ -246,7 +246,7 @@ func keepConnections() kgo.Opt { return kgo.ConnIdleTimeout(9 * time.Minute) }
 // was used before.
 func (t *transactions) begin(ctx context.Context, name string, again bool) (*transaction, error) {
 	if err := ctx.Err(); err != nil {
-		return nil, fmt.Errorf("begin transaction %s: %w", name, err)
+		return nil, t.session.classify(fmt.Errorf("begin transaction %s: %w", name, err))
 	}
 	if again {
 		// With the first protocol, the end of a transaction does not raise the epoch. If the new

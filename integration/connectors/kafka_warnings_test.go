@@ -107,6 +107,9 @@ func testEndedWhileRegistering(t *testing.T, b *broker) {
 		job.opened()
 		var committed []*metapb.SubtaskSnapshot
 		for attempt.Err() == nil {
+			if len(committed) > int(last) { // each transaction needs at least one registration
+				t.Fatal(`the broker uses the second protocol: run the subtest "transactions v1" before this one`)
+			}
 			snapshot, err := job.tryPublish("record")
 			if err == nil {
 				committed = append(committed, snapshot)
