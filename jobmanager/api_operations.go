@@ -53,7 +53,7 @@ func (a API) startOperation(ctx context.Context, id job.ID, asked submission.Ope
 	if err := submission.ChooseTrigger(&rec.TriggerId); err != nil {
 		return "", err
 	}
-	f, err := a.m.findJob(ctx, id)
+	f, err := tellMaster(ctx, a.m, id, func(m *jobmaster.Master) error { return a.operate(ctx, m, asked) })
 	if err != nil {
 		return "", apiError(err)
 	}
@@ -70,26 +70,29 @@ func (a API) startOperation(ctx context.Context, id job.ID, asked submission.Ope
 		}
 		return "", apiError(fmt.Errorf("%w: job %s is %s", ErrEnded, id, f.ended.Result.State))
 	}
-	if err := asked.ChooseTarget(id, f.master.Settings().SavepointDir); err != nil {
-		return "", err
+	return rec.TriggerId, nil
+}
+
+// operate chooses and checks the target of an operation, and passes the operation to the JobMaster.
+func (a API) operate(ctx context.Context, m *jobmaster.Master, asked submission.Operation) error {
+	id, rec := m.ID(), asked.Record
+	if err := asked.ChooseTarget(id, m.Settings().SavepointDir); err != nil {
+		return err
 	}
-	if err := submission.CheckStores(f.master.Plan(), rec.Target); err != nil {
-		return "", err
+	if err := submission.CheckStores(m.Plan(), rec.Target); err != nil {
+		return err
 	}
 	// A stop writes its savepoint only after the job has stopped. Check now that the folder is
 	// writable, while the job can still keep running.
 	if rec.Kind == metapb.Operation_KIND_STOP && rec.Target != "" {
 		folder := objstore.Parent(rec.Target)
 		if err := a.m.submissions.CheckWritable(ctx, folder); err != nil {
-			return "", api.NewError(api.ErrInvalid, "BAD_SAVEPOINT_DIR",
+			return api.NewError(api.ErrInvalid, "BAD_SAVEPOINT_DIR",
 				fmt.Sprintf("job %s is not stopped, because no savepoint can be written to %s: %v", id, folder, err),
 				asked.FolderHints(id)...)
 		}
 	}
-	if err := f.master.Operate(ctx, rec); err != nil {
-		return "", apiError(err)
-	}
-	return rec.TriggerId, nil
+	return m.Operate(ctx, rec)
 }
 
 // Operation implements rest.Cluster.
@@ -116,9 +119,7 @@ func unknownOperation(id job.ID, trigger string) error {
 
 // Withdraw implements rest.Cluster.
 func (a API) Withdraw(ctx context.Context, id job.ID, trigger string) error {
-	_, f, err := askMaster(ctx, a.m, id, func(m *jobmaster.Master) (struct{}, error) {
-		return struct{}{}, m.WithdrawOperation(ctx, trigger)
-	})
+	f, err := tellMaster(ctx, a.m, id, func(m *jobmaster.Master) error { return m.WithdrawOperation(ctx, trigger) })
 	if err == nil && f.ended != nil {
 		err = operations.ErrUnknown
 		for _, o := range f.ended.Operations {

@@ -495,7 +495,7 @@ func (m *JobManager) leader() *Dispatcher {
 }
 
 // ErrNotLeader is returned when this process is not the leader.
-var ErrNotLeader = jobmaster.ErrNotLeader
+var ErrNotLeader = errors.New("this JobManager does not lead")
 
 // Leader returns the addresses and the epoch of the current leader.
 func (m *JobManager) Leader(ctx context.Context) (*metapb.LeaderRecord, ha.Epoch, error) {

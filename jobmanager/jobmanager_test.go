@@ -8,10 +8,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
@@ -455,6 +457,42 @@ func TestRepliesAtTheEnd(t *testing.T) {
 		w.store.SetFault(nil)
 		w.startManager()
 	})
+}
+
+// TestRequestsWhileJobEnds sends requests without a pause while a job ends. A request that finds the
+// JobMaster gone must get the response for an ended job, and not that for a lost leadership.
+func TestRequestsWhileJobEnds(t *testing.T) {
+	for name, request := range map[string]func(context.Context, API) error{
+		"cancel": func(ctx context.Context, a API) error { return a.Cancel(ctx, testJob) },
+		"checkpoint": func(ctx context.Context, a API) error {
+			_, err := a.Checkpoint(ctx, testJob, api.CheckpointRequest{})
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *testing.T, w *world) {
+				w.join("tm1")
+				w.mustSubmit()
+				w.running()
+				if err := w.manager.Cancel(t.Context(), testJob); err != nil {
+					t.Fatal(err)
+				}
+				var clients sync.WaitGroup
+				for range 8 {
+					clients.Go(func() {
+						for range 2000 {
+							if err := request(t.Context(), w.manager.API()); err != nil && !errors.Is(err, api.ErrConflict) {
+								t.Error(err)
+								return
+							}
+						}
+					})
+				}
+				clients.Wait()
+				w.wait()
+			})
+		})
+	}
 }
 
 // TestTaskManagerComesBack checks that when a TaskManager registers again with the same id but

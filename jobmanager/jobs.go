@@ -79,17 +79,11 @@ func brokenJobError(id job.ID, cause error) error {
 // Cancel persists the request to cancel a job and returns without waiting for the job to end. It
 // returns ErrEnded if the job has already finished or failed.
 func (m *JobManager) Cancel(ctx context.Context, id job.ID) error {
-	f, err := m.findJob(ctx, id)
-	if err != nil {
-		return err
-	}
-	if f.ended != nil {
-		if f.ended.Result.State == "CANCELED" {
-			return nil
-		}
+	f, err := tellMaster(ctx, m, id, func(master *jobmaster.Master) error { return master.Cancel(ctx, false) })
+	if f.ended != nil && f.ended.Result.State != "CANCELED" {
 		return fmt.Errorf("%w: job %s is %s", ErrEnded, id, f.ended.Result.State)
 	}
-	return f.master.Cancel(ctx, false)
+	return err
 }
 
 // ErrEnded is returned when the job has already ended. ErrRunning is returned when the requested
@@ -157,6 +151,12 @@ func askMaster[T any](
 			return response, jobLookup{}, err
 		}
 	}
+}
+
+// tellMaster is askMaster for a request that has no result.
+func tellMaster(ctx context.Context, m *JobManager, id job.ID, request func(*jobmaster.Master) error) (ended jobLookup, err error) {
+	_, ended, err = askMaster(ctx, m, id, func(master *jobmaster.Master) (struct{}, error) { return struct{}{}, request(master) })
+	return ended, err
 }
 
 // SlotsNeeded returns the number of slots that a job would request.

@@ -10,6 +10,7 @@ import (
 	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/internal/snapshot/manifest"
 	"github.com/weirstream/weir/jobmanager/jobcore"
+	"github.com/weirstream/weir/jobmanager/jobmaster"
 	"github.com/weirstream/weir/jobmanager/retention"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
@@ -116,13 +117,11 @@ func (d *Dispatcher) pin(ctx context.Context, s *start) error {
 	if s.Record.RestoreMode != metapb.RestoreMode_RESTORE_MODE_NO_CLAIM {
 		return nil // the start is refused
 	}
-	f, err := d.manager.findJob(ctx, job.ID(s.Snapshot.Owner))
-	switch {
-	case err != nil:
-	case f.master == nil:
+	f, err := tellMaster(ctx, d.manager, job.ID(s.Snapshot.Owner), func(m *jobmaster.Master) error {
+		return m.Pin(ctx, s.source.Metadata.CheckpointId, job.ID(s.Record.JobId))
+	})
+	if f.ended != nil {
 		err = fmt.Errorf("%w: it has just ended", jobcore.ErrNoCheckpoint)
-	default:
-		err = f.master.Pin(ctx, s.source.Metadata.CheckpointId, job.ID(s.Record.JobId))
 	}
 	if errors.Is(err, jobcore.ErrNoCheckpoint) {
 		s.Snapshot.NotPinned = err

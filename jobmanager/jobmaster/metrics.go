@@ -10,7 +10,7 @@ import (
 
 // Metrics returns the job's metrics. If subtasks is set, it includes those of each subtask.
 func (m *Master) Metrics(ctx context.Context, subtasks bool) (*stats.Running, error) {
-	return callLoop(ctx, m, ErrStopped, func(m *Master, respond func(*stats.Running, error)) {
+	return callLoop(ctx, m, func(m *Master, respond func(*stats.Running, error)) {
 		respond(m.metrics(subtasks), nil)
 	})
 }

@@ -111,7 +111,7 @@ func (m *Master) preloaded(taskManager string, r *weirpb.Preloaded) {
 //
 // The job holds the slots until it ends or AbandonHandOver is called, also after an error.
 func (m *Master) PrepareHandOver(ctx context.Context, next *job.Graph, renamed map[string]string, deadline time.Time) ([]string, error) {
-	return callLoop(ctx, m, ErrStopped, func(m *Master, respond func([]string, error)) {
+	return callLoop(ctx, m, func(m *Master, respond func([]string, error)) {
 		m.handOverReady(nil)
 		m.handOver = func(slots []string) { respond(slots, nil) }
 		m.core.Send(execgraph.PrepareHandOver{Graph: m.graph.Job().ScaledLike(next, renamed), Deadline: deadline})

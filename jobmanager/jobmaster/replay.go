@@ -96,7 +96,7 @@ func (m *Master) diagnoseProgress() {
 // Skip persists the skip of the named record, and restarts the job's part that reads it. It returns
 // ErrStopped if the job is ending.
 func (m *Master) Skip(ctx context.Context, r api.SkipRequest, by string) (*metapb.Skip, error) {
-	err := m.request(ctx, ErrStopped, func(n uint64) jobcore.Event {
+	err := m.request(ctx, func(n uint64) jobcore.Event {
 		return jobcore.Skip{Request: n, ID: r.ID, By: by, Reason: r.Reason}
 	})
 	if errors.Is(err, operations.ErrEnded) {
@@ -110,7 +110,7 @@ func (m *Master) Skip(ctx context.Context, r api.SkipRequest, by string) (*metap
 
 // Poison returns the named record, or nil.
 func (m *Master) Poison(ctx context.Context) (*metapb.Poison, error) {
-	return callLoop(ctx, m, ErrStopped, func(m *Master, respond func(*metapb.Poison, error)) { respond(m.named(), nil) })
+	return callLoop(ctx, m, func(m *Master, respond func(*metapb.Poison, error)) { respond(m.named(), nil) })
 }
 
 func (m *Master) named() *metapb.Poison {

@@ -26,22 +26,17 @@ import (
 
 // This file handles client requests, which the dispatcher forwards to the job's JobMaster.
 
-// ErrNotLeader is returned when this JobManager is not the leader.
-var ErrNotLeader = errors.New("this JobManager does not lead")
-
 // ErrStopped is returned when a JobMaster no longer serves requests, because its job or the
 // leadership has ended. The caller should wait for Done and then send the request to the
 // dispatcher, which knows where to find the job's metadata.
 var ErrStopped = errors.New("the JobMaster has ended")
 
 // callLoop runs f on the JobMaster's loop, and returns the values that f passes to respond. If the
-// loop ends first, callLoop returns the error given in the parameter closed.
-func callLoop[T any](
-	ctx context.Context, m *Master, closed error, f func(m *Master, respond func(T, error)),
-) (T, error) {
+// loop ends first, callLoop returns ErrStopped.
+func callLoop[T any](ctx context.Context, m *Master, f func(m *Master, respond func(T, error))) (T, error) {
 	v, err := loop.Ask(ctx, m.loop, f)
 	if errors.Is(err, loop.ErrClosed) {
-		err = closed
+		err = ErrStopped
 	}
 	return v, err
 }
@@ -72,9 +67,9 @@ func (r *Requests) Respond(request uint64, err error) {
 }
 
 // request sends the core the event that newEvent makes from the number of a new request, and waits
-// for the response. closed is as for callLoop.
-func (m *Master) request(ctx context.Context, closed error, newEvent func(request uint64) jobcore.Event) error {
-	_, err := callLoop(ctx, m, closed, func(m *Master, respond func(struct{}, error)) {
+// for the response.
+func (m *Master) request(ctx context.Context, newEvent func(request uint64) jobcore.Event) error {
+	_, err := callLoop(ctx, m, func(m *Master, respond func(struct{}, error)) {
 		m.core.Send(newEvent(m.requests.Add(func(err error) { respond(struct{}{}, err) })))
 	})
 	return err
@@ -85,7 +80,7 @@ func (m *Master) request(ctx context.Context, closed error, newEvent func(reques
 // checkpoint regardless of its retention setting, and refuses while that may be damaged.
 func (m *Master) Cancel(ctx context.Context, retain bool) error {
 	by := identity.NameIn(ctx)
-	_, err := callLoop(ctx, m, ErrNotLeader, func(m *Master, respond func(struct{}, error)) {
+	_, err := callLoop(ctx, m, func(m *Master, respond func(struct{}, error)) {
 		in := &metapb.Intent{
 			Kind: metapb.Intent_KIND_CANCEL, TriggerId: rand.Text(), RequestedAtMs: m.loop.Now().UnixMilli(), Retain: retain,
 		}
@@ -101,14 +96,14 @@ func (m *Master) Cancel(ctx context.Context, retain bool) error {
 
 // Operate starts an operation and returns once it is persisted.
 func (m *Master) Operate(ctx context.Context, rec *metapb.Operation) error {
-	return m.request(ctx, ErrNotLeader, func(n uint64) jobcore.Event { return operations.Requested{Operation: rec, Request: n} })
+	return m.request(ctx, func(n uint64) jobcore.Event { return operations.Requested{Operation: rec, Request: n} })
 }
 
 // Pin keeps one of this job's checkpoints from being deleted, because another job is about to start
 // from it. The parameter by is the id of the other job. Pin returns once the pin is persisted. The
 // error wraps jobcore.ErrNoCheckpoint if the job does not have that checkpoint.
 func (m *Master) Pin(ctx context.Context, checkpoint uint64, by job.ID) error {
-	return m.request(ctx, ErrNotLeader, func(n uint64) jobcore.Event {
+	return m.request(ctx, func(n uint64) jobcore.Event {
 		return jobcore.Pin{Request: n, Checkpoint: streamID(checkpoint), By: by}
 	})
 }
@@ -116,7 +111,7 @@ func (m *Master) Pin(ctx context.Context, checkpoint uint64, by job.ID) error {
 // PinNewest pins the newest checkpoint, like Pin, and returns the job's HA metadata with only that
 // checkpoint. If the job has no checkpoint yet, nothing is pinned and the result lists none.
 func (m *Master) PinNewest(ctx context.Context, by job.ID) (*ha.JobState, error) {
-	return callLoop(ctx, m, ErrStopped, func(m *Master, respond func(*ha.JobState, error)) {
+	return callLoop(ctx, m, func(m *Master, respond func(*ha.JobState, error)) {
 		now, pin := &ha.JobState{ID: m.id, Record: m.core.Record()}, jobcore.Pin{By: by}
 		if n := len(m.state.Pointers); n > 0 {
 			now.Pointers, pin.Checkpoint = slices.Clone(m.state.Pointers[n-1:]), streamID(m.state.Pointers[n-1].CheckpointId)
@@ -135,7 +130,7 @@ func (m *Master) Unpin(by job.ID) { m.post(send(jobcore.Unpin{By: by})) }
 
 // Operation returns the status of an operation, or nil if the trigger id is unknown.
 func (m *Master) Operation(ctx context.Context, trigger string) (*api.Operation, error) {
-	return callLoop(ctx, m, ErrStopped, func(m *Master, respond func(*api.Operation, error)) {
+	return callLoop(ctx, m, func(m *Master, respond func(*api.Operation, error)) {
 		v, known := m.core.Operations.Lookup(trigger)
 		switch {
 		case !known:
@@ -156,7 +151,7 @@ func (m *Master) Withdraw(trigger, reason string) {
 
 // WithdrawOperation gives up an operation for a client, and returns once its failure is persisted.
 func (m *Master) WithdrawOperation(ctx context.Context, trigger string) error {
-	return m.request(ctx, ErrStopped, func(n uint64) jobcore.Event {
+	return m.request(ctx, func(n uint64) jobcore.Event {
 		return operations.Withdraw{Trigger: trigger, By: identity.NameIn(ctx), Request: n}
 	})
 }
@@ -173,7 +168,7 @@ type Status struct {
 
 // Status returns the job's HA metadata as far as it is known to be persisted.
 func (m *Master) Status(ctx context.Context) (Status, error) {
-	return callLoop(ctx, m, ErrStopped, func(m *Master, respond func(Status, error)) {
+	return callLoop(ctx, m, func(m *Master, respond func(Status, error)) {
 		s := *m.state
 		s.Pointers, s.Operations = nil, m.core.Operations.Durable()
 		for _, p := range m.state.Pointers {
@@ -190,20 +185,20 @@ func (m *Master) Status(ctx context.Context) (Status, error) {
 
 // View returns the job's current state as the REST API shows it.
 func (m *Master) View(ctx context.Context) (*api.Job, error) {
-	return callLoop(ctx, m, ErrStopped, func(m *Master, respond func(*api.Job, error)) { respond(m.view(), nil) })
+	return callLoop(ctx, m, func(m *Master, respond func(*api.Job, error)) { respond(m.view(), nil) })
 }
 
 // Details returns the per-subtask stats of a checkpoint, or nil if the checkpoint is not in the
 // history.
 func (m *Master) Details(ctx context.Context, checkpoint uint64) (*api.CheckpointDetails, error) {
-	return callLoop(ctx, m, ErrStopped, func(m *Master, respond func(*api.CheckpointDetails, error)) {
+	return callLoop(ctx, m, func(m *Master, respond func(*api.CheckpointDetails, error)) {
 		respond(m.details(checkpoint), nil)
 	})
 }
 
 // Snapshots returns the folders of all snapshots that the job's HA metadata refers to.
 func (m *Master) Snapshots(ctx context.Context) ([]string, error) {
-	return callLoop(ctx, m, ErrStopped, func(m *Master, respond func([]string, error)) {
+	return callLoop(ctx, m, func(m *Master, respond func([]string, error)) {
 		respond(submission.ReferencedSnapshots(m.core.Record(), m.state.Pointers, m.core.Operations.Operations()), nil)
 	})
 }
@@ -211,7 +206,7 @@ func (m *Master) Snapshots(ctx context.Context) ([]string, error) {
 // QueryState reads the keyed state of one key from the subtask that owns the key.
 func (m *Master) QueryState(ctx context.Context, q api.StateQuery) (*api.StateValue, error) {
 	responses := make(chan *weirpb.StateAnswer, 1)
-	query, err := callLoop(ctx, m, ErrStopped, func(m *Master, respond func(*resolvedQuery, error)) {
+	query, err := callLoop(ctx, m, func(m *Master, respond func(*resolvedQuery, error)) {
 		query, err := resolveQuery(m.graph.Job(), q)
 		if err == nil {
 			x, ok := m.graph.Execution(query.Subtask)

@@ -33,7 +33,7 @@ func (m *Master) Preload(ctx context.Context, path string) (warm bool, err error
 	// Ignore the in-flight records of an unaligned checkpoint. The new program may not have the
 	// edges that they belong to, and the old job's final checkpoint will not contain any.
 	source.IgnoreInFlight()
-	err = m.request(ctx, ErrStopped, func(n uint64) jobcore.Event { return jobcore.PreloadStandby{Request: n, Source: source} })
+	err = m.request(ctx, func(n uint64) jobcore.Event { return jobcore.PreloadStandby{Request: n, Source: source} })
 	if err != nil {
 		return false, fmt.Errorf("preload %s: %w", source.Path, err)
 	}
@@ -50,7 +50,7 @@ func (m *Master) Preload(ctx context.Context, path string) (warm bool, err error
 // restore_from.
 func (m *Master) Promote(ctx context.Context, path string, decided *metapb.JobRecord) error {
 	source, readErr := m.readSnapshot(ctx, path)
-	return m.request(ctx, ErrStopped, func(n uint64) jobcore.Event {
+	return m.request(ctx, func(n uint64) jobcore.Event {
 		return jobcore.Promote{Request: n, Path: path, Source: source, Err: readErr, Decided: decided}
 	})
 }
