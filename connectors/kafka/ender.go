@@ -174,10 +174,10 @@ const fenced = "its transactional id was registered again. If that was done to t
 	"kafka-transactions.sh forceTerminateTransaction, its records are lost; after a commit it is harmless (look for its records in the topic)"
 
 // wasFenced reports whether the state of an id fits a termination of p. A termination aborts p and
-// registers the id, which raises the epoch by two. The sink avoids that state after a commit (see
-// transactions.begin and Close), and leaves it only if it is interrupted between two requests. A
-// repeated termination raises the epoch further, and so does one in Kafka 4.0. Then only the timeout
-// shows that another client has registered the id.
+// registers the id, which raises the epoch by two. After a commit, the sink causes that state only if
+// it is interrupted between two requests; see transactions.begin and Close. A repeated termination
+// raises the epoch further, and so does one in Kafka 4.0. Then only the timeout shows that another
+// client has registered the id.
 func (e *ender) wasFenced(p prepared, d *kadm.DescribedTransaction) bool {
 	timeout, known := e.timeouts[p.Name]
 	raised := d.ProducerID == p.ProducerID && d.ProducerEpoch == p.Epoch+2

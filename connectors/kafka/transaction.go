@@ -245,7 +245,7 @@ func keepConnections() kgo.Opt { return kgo.ConnIdleTimeout(9 * time.Minute) }
 // begin registers a transactional id, which fences its previous producer. again means that the id
 // was used before.
 func (t *transactions) begin(ctx context.Context, name string, again bool) (*transaction, error) {
-	if err := ctx.Err(); err != nil {
+	if err := ctx.Err(); err != nil { // the requests below would continue after the attempt; see linger
 		return nil, t.session.classify(fmt.Errorf("begin transaction %s: %w", name, err))
 	}
 	if again {
