@@ -36,6 +36,10 @@ func (w *world) justified(cause string) bool {
 		return w.LeaderChanges > 0 && (sessions || had(PauseLeader) || w.PeerFailures > 0)
 	case says("cancelled by its worker", "does not need this worker", "continues without"):
 		return w.LeaderChanges > 0 || sessions // a command of an earlier session takes effect
+	case says("another worker of the job takes its place"):
+		// The leader that has replaced the worker of a lost session has failed the worker's regions
+		// before. Only a later leader learns of the failure from the links to that worker.
+		return w.LeaderChanges > 0 && sessions
 	case says("could not use the checkpoint store"):
 		return had(SickMount, SickHostMount)
 	case says("checkpoints failed one after the other"):
