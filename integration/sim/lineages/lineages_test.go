@@ -61,6 +61,7 @@ func TestRareSeeds(t *testing.T) {
 		5057:  "another cluster deletes the last checkpoint that needs a pinned one",
 		5624:  "a job without a checkpoint has followed the last one with results, and the other site has run on",
 		8960:  "the other site has returned to an old branch, whose state has not arrived",
+		10859: "a copy holds a standby that was promoted and cancelled before its lineage recorded either",
 		14880: "a recovered job leaves the job history while it is started again",
 	} {
 		if r := Run(seed); r.Violation != "" {

@@ -88,8 +88,12 @@ func (t transfer) inheritOracle(arrived []*snapshot) {
 			continue
 		}
 		t.Counts["travels-in-upgrades"]++
-		t.facts[x.JobId].held = true
-		if next := t.facts[u.NewJob]; u.WithoutState && next != nil && next.checkpointed {
+		newest, next := t.facts[x.JobId], t.facts[u.NewJob]
+		if next != nil && next.output != nil { // a standby is promoted before its lineage records that
+			newest = next
+		}
+		newest.held = true
+		if u.WithoutState && next != nil && next.checkpointed {
 			for _, s := range arrived { // the upgrade may have given up the old state already
 				s.released = s.released || s.job == u.OldJob
 			}
