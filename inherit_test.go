@@ -17,7 +17,7 @@ func TestAgentDialer(t *testing.T) {
 	}
 	agent := os.NewFile(uintptr(fds[0]), "agent")
 	defer agent.Close()
-	dial, err := agentDialer("/nobody/listens", strconv.Itoa(fds[1]))
+	dial, err := agentDialer(strconv.Itoa(fds[1]))
 	if err != nil {
 		t.Fatal(err)
 	}

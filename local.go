@@ -147,7 +147,7 @@ func runWorker(ctx context.Context, agent string, build func(*Env) error, opts [
 	if err != nil {
 		return fmt.Errorf("%s does not contain the id of a worker: %w", weirpb.EnvWorkerID, err)
 	}
-	dial, err := agentDialer(agent, os.Getenv(weirpb.EnvWorkerSocket))
+	dial, err := agentDialer(os.Getenv(weirpb.EnvWorkerSocket))
 	if err != nil {
 		return err
 	}
@@ -170,11 +170,8 @@ func checkTargets(ctx context.Context, build func(*Env) error, opts []Option, ar
 }
 
 // agentDialer returns the function that connects to the agent. inherited is the descriptor of a connection, which serves
-// once: a worker ends with its connection. If it is "", the TaskManager is older, and the function connects to path.
-func agentDialer(path, inherited string) (func(context.Context) (net.Conn, error), error) {
-	if inherited == "" {
-		return func(ctx context.Context) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "unix", path) }, nil
-	}
+// once: a worker ends with its connection.
+func agentDialer(inherited string) (func(context.Context) (net.Conn, error), error) {
 	fd, err := strconv.ParseUint(inherited, 10, 16)
 	if err != nil {
 		return nil, fmt.Errorf("%s does not contain a descriptor: %w", weirpb.EnvWorkerSocket, err)
@@ -198,7 +195,7 @@ func agentDialer(path, inherited string) (func(context.Context) (net.Conn, error
 // workerLevel returns the lowest level that a worker logs.
 func workerLevel() (l slog.Level) {
 	if l.UnmarshalText([]byte(os.Getenv(weirpb.EnvLogLevel))) != nil {
-		return slog.LevelInfo // an older TaskManager does not set it
+		return slog.LevelInfo
 	}
 	return l
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/proto/metapb"
-	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/stream"
 )
 
@@ -43,11 +42,7 @@ func (c *Coordinator) metadataOf(p *checkpoint) *metapb.CheckpointMetadata {
 				byUID[uid] = op
 				m.Operators = append(m.Operators, op)
 			}
-			sub := t.snapshotOf(uid, parallelism)
-			if !c.graph.Plan.ReplaysSchemas {
-				c.markCurrentSchemas(of, sub)
-			}
-			op.Subtasks = append(op.Subtasks, sub)
+			op.Subtasks = append(op.Subtasks, t.snapshotOf(uid, parallelism))
 		}
 		m.StillReads = append(m.StillReads, t.stillReads...)
 	}
@@ -70,24 +65,6 @@ func (c *Coordinator) Newest() Completed {
 		return *d
 	}
 	return Completed{}
-}
-
-// markCurrentSchemas completes the acks of programs that were built with earlier releases of Weir.
-// These acks list the schemas of each state, but do not say which schema the operator currently
-// writes. The method takes that information from op, the operator in the job's plan, and records it
-// in sub, the snapshot of one subtask.
-func (c *Coordinator) markCurrentSchemas(op *metapb.Operator, sub *metapb.SubtaskSnapshot) {
-	if len(sub.Schemas) < 2 {
-		return
-	}
-	for _, id := range c.stateIDs {
-		if id.Uid != op.Uid {
-			continue
-		}
-		if i := slices.IndexFunc(op.States, func(s *metapb.State) bool { return s.Name == id.Name }); i >= 0 {
-			sub.Schemas = statebackend.MarkCurrent(sub.Schemas, id.Id, op.States[i].ValueSchema)
-		}
-	}
 }
 
 // snapshotOf returns the state of operator uid in the subtask's ack. An ack may leave out an

@@ -17,16 +17,15 @@ import (
 // its own values can be told from those that were written before.
 //
 // Programs of version 0.1 reuse the ordinal of an earlier layout and record no successors. The
-// order of their schemas is taken from the ordinals. The JobManager records the current one
-// (MarkCurrent), unless it is of version 0.1, too.
+// order of their schemas is taken from the ordinals. JobManagers of 0.2 to 0.5 have marked the
+// current one as its own successor.
 //
 // A reload may discard the values of all schemas so far (metapb.Schema.Values). These stay listed,
 // because runs name them, but no conversion leads from them to later schemas.
 type History struct {
 	Schemas []*metapb.Schema // by ordinal; empty if the state is not listed
 	Current *metapb.Schema   // of the program that wrote the snapshot
-	Ordered bool             // all successors are recorded
-	Guessed bool             // not even Current is recorded
+	Guessed bool             // Current is not recorded
 
 	next  map[uint32]*metapb.Schema // successors, by ordinal
 	named codec.Schema              // Current with the former names that all schemas record
@@ -36,15 +35,13 @@ type History struct {
 // schema is not recorded, it is assumed to be the newest with the layout of program, which may be
 // nil, or else the newest of all. So values in the program's own layout never lose a field by a guess.
 func HistoryOf(listed []*metapb.Schema, state uint32, program codec.Schema) (History, error) {
-	h := History{Schemas: schemasOf(listed, state), Ordered: true, next: map[uint32]*metapb.Schema{}}
+	h := History{Schemas: schemasOf(listed, state), next: map[uint32]*metapb.Schema{}}
 	if len(h.Schemas) == 0 {
 		return h, nil
 	}
 	for _, s := range h.Schemas {
 		if s.Successor != nil && *s.Successor == s.Ordinal || len(h.Schemas) == 1 {
 			h.Current = s
-		} else if s.Successor == nil {
-			h.Ordered = false
 		}
 	}
 	if h.Guessed = h.Current == nil; h.Guessed {
@@ -188,24 +185,4 @@ func (h History) Continue(now *metapb.Schema) (schemas []*metapb.Schema, ordinal
 		schemas[0].Successor = nil
 	}
 	return schemas, now.Ordinal
-}
-
-// MarkCurrent returns the schemas that a program of version 0.1 has listed, with the current one of
-// a state marked. Other successors are removed: the program has copied them without updating them.
-func MarkCurrent(listed []*metapb.Schema, state uint32, program codec.Schema) []*metapb.Schema {
-	own := schemasOf(listed, state)
-	if len(own) < 2 {
-		return listed
-	}
-	current, marked := newestLike(own, program), slices.Clone(listed)
-	for i, s := range listed {
-		if s.StateId != state {
-			continue
-		}
-		marked[i] = proto.CloneOf(s)
-		if marked[i].Successor = nil; s == current {
-			marked[i].Successor = new(s.Ordinal)
-		}
-	}
-	return marked
 }

@@ -37,7 +37,12 @@ func continued(t *testing.T, listed []*metapb.Schema, programs string) []*metapb
 
 func TestHistory(t *testing.T) {
 	marked := func(listed []*metapb.Schema, name rune) []*metapb.Schema {
-		return statebackend.MarkCurrent(listed, 1, layout(name))
+		for _, s := range listed {
+			if s.Successor = nil; slices.Equal(s.Schema, layout(name)) {
+				s.Successor = new(s.Ordinal)
+			}
+		}
+		return listed
 	}
 	for name, c := range map[string]struct {
 		listed []*metapb.Schema
@@ -52,7 +57,7 @@ func TestHistory(t *testing.T) {
 		"a rollback to a released one":   {continued(t, marked(continued(t, nil, "AB"), 'A'), "A"), "A BA"},
 	} {
 		h, err := statebackend.HistoryOf(c.listed, 1, nil)
-		if err != nil || !h.Ordered || h.Guessed || len(h.Schemas) != len(strings.Fields(c.want)) {
+		if err != nil || h.Guessed || len(h.Schemas) != len(strings.Fields(c.want)) {
 			t.Fatalf("%s: %+v, %v", name, h, err)
 		}
 		for i, names := range strings.Fields(c.want) {

@@ -40,14 +40,6 @@ func inherit(stored, program codec.Schema, reverse bool) (codec.Schema, layout.R
 	return codec.NewSchema(info.TypeName, info.Version, r.Description()), renames
 }
 
-// WithoutFormerNames returns s as a program sees it that can't reverse renames.
-func WithoutFormerNames(s codec.Schema) codec.Schema {
-	if l, info := parse(s); l != nil {
-		return codec.NewSchema(info.TypeName, info.Version, l.Text)
-	}
-	return s
-}
-
 // parse returns the layout of a schema of values, or nil if it has none.
 func parse(s codec.Schema) (*layout.Type, codec.SchemaInfo) {
 	info, err := s.Parse()

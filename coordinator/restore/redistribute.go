@@ -61,7 +61,7 @@ func redistribute(
 
 // span selects entries of a state by index: first, first+step and so on, count entries in total.
 // The indexes refer to the result of entriesOf. A step of 0 means that the entries follow no such
-// pattern, so they are always copied; a worker of Weir 0.2 refuses that.
+// pattern, so they are always copied.
 type span struct{ first, step, count int }
 
 // of returns the elements that s selects from the given slice. A consecutive range is not copied.

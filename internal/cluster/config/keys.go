@@ -91,18 +91,16 @@ var (
 		"Name of the job, in place of the one from its program (weir.Named, Env.SetName, or the package). "+
 			"It is ignored in the configuration of a cluster.")
 	WatermarkInterval = durationKey("pipeline.auto-watermark-interval", "200 ms", Job,
-		"Time between watermarks while records flow; at least 1 ms. When the input pauses, one is sent sooner. "+
-			"Programs built with Weir 0.1 always use the default.")
+		"Time between watermarks while records flow; at least 1 ms. When the input pauses, one is sent sooner.")
 	TimersAtEnd = enumKey("execution.end-of-input.processing-time-timers", []string{"drop", "fire"}, nil, Job,
 		"What the end of the input, or a drain, does with open windows and pending timers of processing time: "+
-			"drop them with a warning, or fire them immediately. Programs built with Weir 0.4 or earlier always drop them, without a warning.")
+			"drop them with a warning, or fire them immediately.")
 
 	// Buffer debloating.
 
 	DebloatTarget = durationKey(debloatPrefix+"target", "1 s", Job,
 		"Time that a subtask should need for the records in flight to it. With 0 there is no such limit: batches are full "+
-			"from the start, and a slow job needs minutes for a savepoint. The default for a cluster comes from the JobManager's configuration. "+
-			"Programs built with a release without debloating ignore it.")
+			"from the start, and a slow job needs minutes for a savepoint. The default for a cluster comes from the JobManager's configuration.")
 	_ = noEffectKey(debloatPrefix+"enabled", debloatHasOneSetting)
 	_ = noEffectKey(debloatPrefix+"period", debloatHasOneSetting)
 	_ = noEffectKey(debloatPrefix+"samples", debloatHasOneSetting)

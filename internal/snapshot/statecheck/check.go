@@ -188,7 +188,7 @@ func (c *checker) inProgram() Operator {
 		if op.Verdict == Incompatible && c.lacksKeyedState() {
 			continue // dropping the keyed state would not help
 		}
-		op.States = append(op.States, c.checkBacklog(old, c.undeclared(old)))
+		op.States = append(op.States, c.undeclared(old))
 	}
 	slices.SortFunc(op.States, func(a, b State) int { return cmp.Compare(a.Name, b.Name) })
 	for _, s := range op.States {
@@ -269,7 +269,7 @@ func (c *checker) keys() string {
 	case !hasKeyedState(c.old) || len(was) == 0 || string(was) == string(is):
 		return ""
 	case c.lacksKeyedState():
-		return "it has an archive of watched files, which only a file source of Weir 0.4 or later reads"
+		return "it has an archive of watched files, which the program's source does not read"
 	case len(is) == 0:
 		return "it has keyed state in the snapshot, but no key in the program"
 	}

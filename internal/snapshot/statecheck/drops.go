@@ -99,9 +99,6 @@ func lossesOf(op *Operator, s State) []loss {
 		return []loss{{what: state, warning: state + " is dropped: the program does not declare it"}}
 	case len(s.DroppedFields) == 0 || s.Verdict != Migrated:
 		return nil
-	case s.Name == "pending" && slices.Equal(s.DroppedFields, []string{inlineField}):
-		return []loss{{what: fields, warning: nameOf(op) + " has results in the field Inline, which a program of Weir 0.3 can't write; " +
-			"such a program needs the snapshot of a stop"}}
 	}
 	return []loss{{what: fields, warning: fmt.Sprintf("%s loses what it has in %s: the program's type has no such field; "+
 		"for a field that was renamed, give the new one the tag `weir:\"was=OLD\"`", state, strings.Join(s.DroppedFields, ", "))}}

@@ -36,14 +36,6 @@ func (c *checker) checkRenames(what string, stored, program codec.Schema) (probl
 	}
 	var reasons []string
 	var hints []advice.Hint
-	for _, f := range renames.Reversed {
-		if !c.plan.ReversesRenames {
-			reasons = append(reasons, fmt.Sprintf("field %s was renamed to %s, and the program was built with a version "+
-				"of Weir that can't reverse that, so it would lose the values", f.Path, f.Stored))
-			hints = append(hints, advice.Remedy(fmt.Sprintf("give field %s the tag `weir:\"was=%s\"`", f.Path, f.Stored)),
-				advice.Remedy("or build the program with the current version of the module github.com/weirstream/weir"))
-		}
-	}
 	for _, f := range renames.Doubtful {
 		if hash := job.PlanHash(c.plan); bytes.Equal(hash[:], c.m.PlanSha256) {
 			break // the program has written the snapshot

@@ -28,28 +28,26 @@ func TestRenames(t *testing.T) {
 		}
 		return p
 	}
-	const cannot, another = "field A was renamed to X", "would read another field's values"
+	const another = "would read another field's values"
 	for _, c := range []struct {
 		stored, program  string
-		released         bool
 		problem, warning string
 	}{
-		{"X<A>", "A", false, "", ""},
-		{"X<A>", "A", true, cannot, ""},
-		{"X<A>", "A<X>", true, "", ""},
-		{"X<A>", "X", true, "", ""},
-		{"X<A>", "N", false, "", " in X"},
-		{"B<X,A> A<Y,B>", "A B", false, another, ""},
-		{"B<X,A> A<Y,B>", "B A", false, "", another},
-		{"B<X,A> A<Y,B>", "A<Y> B<X>", false, "", ""},
-		{"B<X,A> A<Y,B>", "X<A> Y<B>", false, "", ""},
-		{"B<A> C<B>", "A B", false, another, ""},
-		{"X<A> A", "A", false, another, ""},
-		{"Y<X,A> X", "X<A>", false, another, ""},
-		{"X<A> A", "A<A>", false, "", " in X"},
-		{"X<A> A", "A X N", false, "", ""},
-		{"B<A> C<B>", "B C", false, "", ""},
-		{"A B", "A<B> B<A>", false, "", "have no effect"},
+		{"X<A>", "A", "", ""},
+		{"X<A>", "A<X>", "", ""},
+		{"X<A>", "X", "", ""},
+		{"X<A>", "N", "", " in X"},
+		{"B<X,A> A<Y,B>", "A B", another, ""},
+		{"B<X,A> A<Y,B>", "B A", "", another},
+		{"B<X,A> A<Y,B>", "A<Y> B<X>", "", ""},
+		{"B<X,A> A<Y,B>", "X<A> Y<B>", "", ""},
+		{"B<A> C<B>", "A B", another, ""},
+		{"X<A> A", "A", another, ""},
+		{"Y<X,A> X", "X<A>", another, ""},
+		{"X<A> A", "A<A>", "", " in X"},
+		{"X<A> A", "A X N", "", ""},
+		{"B<A> C<B>", "B C", "", ""},
+		{"A B", "A<B> B<A>", "", "have no effect"},
 	} {
 		for _, place := range []string{"keyed", "operator", "records"} {
 			t.Run(place+" "+c.stored+" to "+c.program, func(t *testing.T) {
@@ -62,7 +60,6 @@ func TestRenames(t *testing.T) {
 						}
 					}
 				}
-				now.ReversesRenames = !c.released
 				expect(t, statecheck.Check(m, now, statecheck.Options{}), c.problem, c.warning)
 				if c.problem != "" {
 					expect(t, statecheck.Check(m, now, statecheck.Options{AllowNonRestored: true}), "", c.problem)

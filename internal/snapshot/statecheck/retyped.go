@@ -65,19 +65,13 @@ func (c *checker) checkDiscarded(old *storedState) string {
 	if !slices.ContainsFunc(slices.Concat(old.lists...), discarded) {
 		return ""
 	}
-	var cause, wayOn string
-	switch needs := job.NeedsStoredRows(c.plan, c.now); {
-	case !c.plan.DiscardsValues:
-		cause = "a reload has changed the type of its rows, and the program was built with a version of Weir that can't follow that"
-		wayOn = "build the program with the current version of the module github.com/weirstream/weir"
-	case needs != "" && restore.HasDiscardedRows(c.old):
-		cause = "a reload has not replaced all rows of an earlier type yet, and the operator " + needs
-		wayOn = "let the program that wrote the snapshot finish the reload first"
-	default:
+	needs := job.NeedsStoredRows(c.plan, c.now)
+	if needs == "" || !restore.HasDiscardedRows(c.old) {
 		return ""
 	}
+	const wayOn = "let the program that wrote the snapshot finish the reload first"
 	c.hint(advice.Remedy(wayOn))
-	c.obstacle = cause + "; " + wayOn
+	c.obstacle = "a reload has not replaced all rows of an earlier type yet, and the operator " + needs + "; " + wayOn
 	return c.obstacle
 }
 

@@ -27,7 +27,6 @@ type storedState struct {
 	lists      [][]*metapb.Schema // of keyed state: the different lists of schemas that subtasks have
 	empty      bool               // operator state without elements
 	discarded  bool               // of keyed state: the reload of this start discards all values
-	noInline   bool               // see hasNoInline
 	ttl        int64              // time to live of its entries in ms; 0: they don't expire
 }
 
@@ -56,9 +55,8 @@ func (c *checker) stored() map[string]*storedState {
 			s, known := all[st.Name]
 			if !known {
 				s = at(all, st.Name, st.Kind)
-				s.empty, s.noInline = true, true
+				s.empty = true
 			}
-			s.noInline = s.noInline && hasNoInline(st)
 			if s.empty = s.empty && len(st.Entries) == 0; len(s.schema) == 0 {
 				s.schema = st.Schema
 			}
@@ -135,7 +133,7 @@ func (c *checker) compare(old *storedState, now *metapb.State) State {
 			return incompatible(why)
 		case codec.Migrate:
 			s.Verdict, notes = Migrated, appendNew(notes, why)
-			s.DroppedFields = appendNew(s.DroppedFields, lostFields(writer, now.ValueSchema, old.noInline)...)
+			s.DroppedFields = appendNew(s.DroppedFields, codec.Dropped(writer, now.ValueSchema)...)
 		}
 	}
 	s.Detail = strings.Join(notes, "; and from an older version: ")
@@ -156,52 +154,32 @@ func (c *checker) writers(old *storedState, program codec.Schema) (all []codec.S
 			return nil, err
 		}
 		for _, s := range slices.Backward(h.Schemas) {
-			switch {
-			case s.Discarded():
-			case c.plan.ReplaysSchemas:
+			if !s.Discarded() {
 				all = append(all, h.Writer(s))
-			default:
-				all = append(all, direct(h, s))
 			}
 		}
 	}
 	return all, nil
 }
 
-// direct returns the schema with which a program of version 0.1 reads the values of s. Only the
-// current schema has its former names, so that checkRenames refuses to go back over a rename.
-func direct(h statebackend.History, s *metapb.Schema) codec.Schema {
-	if s == h.Current {
-		return s.Schema
-	}
-	return statebackend.WithoutFormerNames(s.Schema)
-}
-
 // checkOrder finds the conversions of a readable state that may not be exact, because the snapshot
-// or the program is of version 0.1. It refuses them, or warns if AllowNonRestored accepts them.
+// is of version 0.1. It refuses them, or warns if AllowNonRestored accepts them.
 func (c *checker) checkOrder(old *storedState, s *State, program codec.Schema) {
 	for _, listed := range old.lists {
 		h, err := statebackend.HistoryOf(listed, old.id, nil)
-		replays := c.plan.ReplaysSchemas
-		if err != nil || replays && !h.Guessed ||
-			!replays && !h.Ordered && statebackend.SameLayout(h.Current.Schema, program) {
-			continue // exact, or read as the program that wrote the snapshot did
+		if err != nil || !h.Guessed {
+			continue
 		}
 		fields, lost, err := h.Diverges(program)
 		if hash := job.PlanHash(c.plan); err == nil && len(fields) == 0 || bytes.Equal(hash[:], c.m.PlanSha256) {
 			continue
 		}
 		what := cmp.Or(strings.Join(fields, ", "), "some fields")
-		why := "the program was built with Weir 0.1, which skips the changes that earlier programs made to " + what +
-			" in values that they did not rewrite"
-		hint := "build the program with the current version of the module github.com/weirstream/weir"
-		if replays {
-			why = "the snapshot does not record the order in which earlier programs changed " + what
-			hint = "record the order: run the program that wrote the snapshot on this cluster, " +
-				"and start from a new snapshot of it"
-		}
+		why := "the snapshot does not record the order in which earlier programs changed " + what
+		hint := "record the order: run the program that wrote the snapshot on this cluster, " +
+			"and start from a new snapshot of it"
 		switch {
-		case replays && len(lost) == 0:
+		case len(lost) == 0:
 			c.r.warn("operator %q, state %q: %s; it is assumed that none of them was rolled back", c.now.Uid, s.Name,
 				why)
 		case c.o.AllowNonRestored:

@@ -11,7 +11,6 @@ import (
 	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/internal/snapshot/statecheck"
 	"github.com/weirstream/weir/proto/metapb"
-	"github.com/weirstream/weir/statebackend"
 )
 
 func keeping[V any](t *testing.T) *metapb.Plan {
@@ -22,7 +21,7 @@ func keeping[V any](t *testing.T) *metapb.Plan {
 }
 
 // TestOrderOfSchemas checks that the report describes the change from the program that wrote the
-// snapshot. If the result of a conversion is unknown because the snapshot or the program is of
+// snapshot. If the result of a conversion is unknown because the snapshot is of
 // version 0.1, the conversion must be refused or cause a warning.
 func TestOrderOfSchemas(t *testing.T) {
 	var (
@@ -52,7 +51,7 @@ func TestOrderOfSchemas(t *testing.T) {
 				StateId: first.StateId, Kind: first.Kind, Ordinal: 1, Schema: last,
 			})
 			if written != unknown {
-				sub.Schemas = statebackend.MarkCurrent(sub.Schemas, first.StateId, last)
+				sub.Schemas[len(sub.Schemas)-1].Successor = new(uint32(1))
 			}
 			if written == ordered {
 				sub.Schemas[0].Successor = new(uint32(1))
@@ -60,28 +59,23 @@ func TestOrderOfSchemas(t *testing.T) {
 		}
 		return m
 	}
-	const order, skips = "does not record the order", "built with Weir 0.1"
+	const order = "does not record the order"
 	for name, c := range map[string]struct {
 		written          int
 		between, now     *metapb.Plan // after limit
-		released         bool         // now is a program of version 0.1
 		problem, warning string
 	}{
-		"a field was dropped earlier":     {ordered, dropped, dropped, false, "", ""},
-		"the tag is removed":              {ordered, renamed, untagged, false, "", ""},
-		"a rollback":                      {ordered, dropped, limit, false, "", ""},
-		"a rollback reverses the rename":  {ordered, renamed, limit, false, "", ""},
-		"marked":                          {marked, dropped, limit, false, "", ""},
-		"unknown, and a field comes back": {unknown, dropped, limit, false, order, ""},
-		"unknown, and a name comes back":  {unknown, renamed, reused, false, "", order},
-		"unknown, and irrelevant":         {unknown, added, added, false, "", ""},
-		"released, and a name comes back": {marked, renamed, reused, true, skips, ""},
-		"released, and a rollback":        {ordered, dropped, limit, true, skips, ""},
-		"released, and irrelevant":        {marked, added, added, true, "", ""},
+		"a field was dropped earlier":     {ordered, dropped, dropped, "", ""},
+		"the tag is removed":              {ordered, renamed, untagged, "", ""},
+		"a rollback":                      {ordered, dropped, limit, "", ""},
+		"a rollback reverses the rename":  {ordered, renamed, limit, "", ""},
+		"marked":                          {marked, dropped, limit, "", ""},
+		"unknown, and a field comes back": {unknown, dropped, limit, order, ""},
+		"unknown, and a name comes back":  {unknown, renamed, reused, "", order},
+		"unknown, and irrelevant":         {unknown, added, added, "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := snapshot(c.written, limit, c.between)
-			c.now.ReplaysSchemas = !c.released
 			expect(t, statecheck.Check(m, c.now, statecheck.Options{}), c.problem, c.warning)
 			if c.problem == "" {
 				return

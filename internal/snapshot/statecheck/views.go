@@ -75,18 +75,6 @@ func (c *tableCheck) checkFirstViews(op *metapb.Operator, now []*metapb.ViewInpu
 	}
 }
 
-// checkBacklog refuses to drop the backlog of a join that stays, even with -n, because the partners that
-// its steps have not reached would keep their old results. s is the report for an undeclared state.
-func (c *checker) checkBacklog(old *storedState, s State) State {
-	if old.name != "backlog" || old.empty || !strings.HasSuffix(c.now.Uid, "#match") {
-		return s
-	}
-	s.Verdict = Incompatible
-	s.Detail = "the join has not finished a changed row with many partners, and the program's version of Weir can't continue that"
-	c.hint(advice.Remedy("let the newer program run until its views have caught up, and try again with a later snapshot"))
-	return s
-}
-
 // imported reports whether a tool has written the snapshot, which then has only operators with state.
 func (c *tableCheck) imported() bool { return len(c.m.PlanSha256) == 0 }
 

@@ -132,32 +132,7 @@ func outputByName(uid string, sub *metapb.SubtaskSnapshot, st *metapb.OperatorSt
 func takes(plan *metapb.Plan, uid string, st *metapb.OperatorState) bool {
 	return slices.ContainsFunc(plan.GetOperators(), func(op *metapb.Operator) bool {
 		return op.Uid == uid && slices.ContainsFunc(op.States, func(s *metapb.State) bool {
-			return s.Name == st.Name && len(lostFields(st.Schema, s.ValueSchema, hasNoInline(st))) == 0
+			return s.Name == st.Name && len(codec.Dropped(st.Schema, s.ValueSchema)) == 0
 		})
 	})
-}
-
-// inlineField is the field in which package wal keeps small batches. Programs of 0.3 lack it.
-const inlineField = "Inline"
-
-// hasNoInline reports whether st has results, of which none is in inlineField.
-func hasNoInline(st *metapb.OperatorState) bool {
-	if st.Mark != metapb.OperatorState_MARK_RESULTS {
-		return false
-	}
-	c, _ := codec.For[struct{ Inline []byte }]() // can't fail for this type
-	move, err := c.From(st.Schema)
-	if err != nil || move == nil {
-		return false
-	}
-	return !slices.ContainsFunc(st.Entries, func(b []byte) bool {
-		b, _, _ = move(nil, b) // a damaged entry does not decode
-		e, err := codec.Whole(c, b)
-		return err != nil || len(e.Inline) > 0
-	})
-}
-
-// lostFields is codec.Dropped without the field Inline if that is empty; see hasNoInline.
-func lostFields(writer, reader codec.Schema, noInline bool) []string {
-	return slices.DeleteFunc(codec.Dropped(writer, reader), func(field string) bool { return noInline && field == inlineField })
 }

@@ -55,26 +55,3 @@ func TestMarksAndNames(t *testing.T) {
 		}
 	}
 }
-
-// TestInlineBatches checks that a program without the field Inline drops results only if they are in it.
-func TestInlineBatches(t *testing.T) {
-	type batch struct {
-		Checkpoint uint64
-		Inline     []byte
-	}
-	older := operator.PlanSetup("out", operator.KeyInfo{})
-	older.UnionList[struct{ Checkpoint uint64 }]("pending")
-	plan := &metapb.Plan{Operators: []*metapb.Operator{{Uid: "out", States: older.Declared()}}}
-	for inline, want := range map[string]int{"": 0, "records": 1} {
-		setup := operator.PlanSetup("out", operator.KeyInfo{})
-		setup.UnionList[batch]("pending").MarkResults(nil).Append(batch{7, []byte(inline)})
-		sub := new(metapb.SubtaskSnapshot)
-		setup.Snapshot(sub)
-		m := &metapb.CheckpointMetadata{Operators: []*metapb.OperatorSnapshot{
-			{Uid: "out", CommittingSink: true, Subtasks: []*metapb.SubtaskSnapshot{sub}},
-		}}
-		if got := DroppedOutput(m, plan); len(got) != want {
-			t.Errorf("with %q inline, %v is dropped", inline, got)
-		}
-	}
-}
