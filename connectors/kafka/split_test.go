@@ -14,13 +14,13 @@ func TestSplitFormat(t *testing.T) {
 	}
 	copy(s.id[:], "0123456789abcdef")
 	want := "\x02" + fields + "0123456789abcdef"
-	if got, err := decodeSplit([]byte(want)); string(s.encode()) != want || got != s || err != nil {
-		t.Errorf("%q, want %q; it is read as %+v, %v", s.encode(), want, got, err)
+	if got, err := decodeSplit([]byte(want)); got != s || err != nil {
+		t.Errorf("%q is read as %+v, %v", want, got, err)
 	}
 	s.period = period{skipTo: 301, from: 1, until: 2}
 	want = "\x03" + fields + "0123456789abcdef\xda\x04\x02\x04"
-	if got, err := decodeSplit([]byte(want)); string(s.encode()) != want || got != s || err != nil {
-		t.Errorf("%q, want %q; it is read as %+v, %v", s.encode(), want, got, err)
+	if got, err := decodeSplit([]byte(want)); got != s || err != nil {
+		t.Errorf("%q is read as %+v, %v", want, got, err)
 	}
 	s.since = 3
 	want = "\x04" + want[1:] + "\x06"

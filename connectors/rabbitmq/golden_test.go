@@ -27,7 +27,7 @@ func TestQueueGolden(t *testing.T) {
 	if got := q.taken[0].delivery; !reflect.DeepEqual(got, want) {
 		t.Errorf("the message is %+v, want %+v", got, want)
 	}
-	if got := q.encode(); string(got) != stored {
+	if got := q.encode(); string(got) != inFormat4(stored, 9) {
 		t.Errorf("written as %q", got)
 	}
 }
@@ -39,7 +39,7 @@ func TestMovedQueueGolden(t *testing.T) {
 	if err != nil || q.name != "orders" || q.offset != 0 || !q.moved || q.since != 300 {
 		t.Fatalf("read as %+v, %v", q, err)
 	}
-	if got := q.encode(); string(got) != stored {
+	if got := q.encode(); string(got) != "\x04\x06orders\x00\xd8\x04"+"\x01\x00\x00\x00\x00"+"\x00\x00" {
 		t.Errorf("written as %q", got)
 	}
 }
@@ -71,7 +71,12 @@ func TestPastGolden(t *testing.T) {
 		!q.retired.has("r", 1) || q.retired.has("r", 2) || q.retired.has("a", 7) {
 		t.Fatalf("read as %+v, %v", q, err)
 	}
-	if got := q.encode(); string(got) != stored {
+	if got := q.encode(); string(got) != inFormat4(stored, 9) {
 		t.Errorf("written as %q", got)
 	}
+}
+
+// inFormat4 returns how a queue of format 2 is written, whose rest begins at the given index.
+func inFormat4(stored string, rest int) string {
+	return "\x04" + stored[1:rest] + "\x00\x00\x00\x00\x00\x00" + stored[rest:]
 }

@@ -11,8 +11,7 @@ const (
 	maxInline = 512 << 10
 )
 
-// inlineName stands for promise.Inline in the files of a batch. A program that does not know that
-// field finds no such file and fails with this text. Otherwise it would commit an empty batch.
+// inlineName stands for promise.Inline in the files of a batch. No file has this name.
 //
 // NB: persisted.
 const inlineName = "(in the snapshot, for Weir 0.4 or later)"
@@ -21,9 +20,6 @@ const inlineName = "(in the snapshot, for Weir 0.4 or later)"
 // has left the subtask with more than its share.
 func (w *core) inlineRoom() int {
 	rt := w.setup.Runtime()
-	if rt.Stopping { // an older program may continue from the snapshot
-		return 0
-	}
 	if !connector.KeepsFiles(rt) { // the job must fail now, and not at its first large batch
 		return 0
 	}

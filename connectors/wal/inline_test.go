@@ -3,9 +3,7 @@ package wal_test
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -151,31 +149,5 @@ func TestInlineIsBounded(t *testing.T) {
 		if !slices.Equal(to.rows, want) {
 			t.Errorf("%s: the target has %d rows, want %d in order", name, len(to.rows), len(want))
 		}
-	}
-}
-
-// TestInlineIsDropped restores a batch as earlier releases see it, which do not know the field with
-// its records. The target must not commit it.
-func TestInlineIsDropped(t *testing.T) {
-	type promise struct {
-		ID            string
-		Checkpoint    uint64
-		Subtask       int32
-		Records       uint64
-		Files         []string
-		Job, Operator string
-	}
-	to := newTable()
-	states := openSubtask(t, wal.Sink(to.open), 0, 1).snapshot(1, []result{{"a", 1}})
-	plan := operator.PlanSetup("out", operator.KeyInfo{})
-	plan.UnionList[promise]("pending")
-	old := operator.NewSetup(operator.SetupOptions{UID: "out", Declared: plan.Declared(), States: states, Runtime: &operator.Runtime{}})
-	old.UnionList[promise]("pending")
-	var seen metapb.SubtaskSnapshot
-	old.Snapshot(&seen)
-
-	err := openSubtask(t, wal.Sink(to.open), 0, 1, seen.OperatorStates...).commit(1)
-	if !operator.IsFatal(err) || !strings.Contains(fmt.Sprint(err), "Weir 0.4 or later") || len(to.batches) > 0 {
-		t.Errorf("the target has %d batches, and the error is %v", len(to.batches), err)
 	}
 }

@@ -39,6 +39,7 @@ var notStored = map[string]string{
 	"connectors/postgres/cdc.generatedVersion": "a version of PostgreSQL",
 	"stores/azure.apiVersion":                  "a version of Azure's API",
 	"operator.VersionsState":                   "names the state of a temporal join",
+	"proto/weirpb.OldestVersion":               "a version of Weir",
 	"proto/weirpb.ProtocolVersion":             "control messages are sent, not stored",
 	"taskmanager/exchange.formatVersion":       "frames are sent, not stored",
 }
@@ -55,27 +56,26 @@ var storedFormats = []storedFormat{
 		written: noLonger,
 		test:    "statebackend/run.TestGolden", file: "testdata/v1/e7.n2-41-0.sst",
 	}, {
-		number: "2", commit: "55220329", constants: []string{"statebackend/run.FormatVersion"},
-		written: "by default",
+		number: "2", commit: "55220329",
+		written: noLonger,
 		test:    "statebackend/run.TestGolden", file: "testdata/v2/e7.n2-41-0.sst",
 	}, {
 		number: "3", commit: "2b6b71d0", constants: []string{"statebackend/run.plainVersion"},
 		written: "with `heap`, and in checkpoints of state that fits into memory",
 		test:    "statebackend/run.TestGolden", file: "testdata/v3/e7.n2-41-0.sst",
 	}, {
-		number: "4", commit: "0b9f45db", constants: []string{"statebackend/run.longVersion"},
-		written: "for a file with a value above 256 KiB (`pebble`), or with appends to a list of a window or join above 64 KiB",
+		number: "4", commit: "0b9f45db", constants: []string{"statebackend/run.FormatVersion"},
+		written: "with `pebble`, for state beyond memory, and in savepoints",
 		test:    "statebackend/run.TestGoldenChunks", file: "testdata/v4/e7.n2-41-0.sst",
 	}}},
 	{name: "timer index in the files of runs", versions: []formatVersion{{
 		number: "1", commit: "87999722", constants: []string{"statebackend/run.timerIndexVersion"},
-		written: "for an operator with timers, with `pebble` and in savepoints; earlier releases ignore it",
+		written: "for an operator with timers, with `pebble` and in savepoints",
 		test:    "statebackend/run.TestTimerIndexGolden", literal: `"0107050304a902050800"`,
 	}}},
 	{name: "the watermarks of key groups and splits in `_metadata`", versions: []formatVersion{{
-		commit:  "8ef48306",
-		written: "always; earlier releases ignore them",
-		test:    "coordinator/restore.TestProgressGolden", literal: "goldenProgress = ",
+		commit: "8ef48306",
+		test:   "coordinator/restore.TestProgressGolden", literal: "goldenProgress = ",
 	}}},
 	{name: "packs of small runs", versions: []formatVersion{{
 		commit: "d5bc8ac0",
@@ -111,13 +111,12 @@ var storedFormats = []storedFormat{
 		test:    "operator/joining.TestBacklogGolden", literal: "JoinKey string;",
 	}}},
 	{name: "the manifest of [an export](reference/export.md)", versions: []formatVersion{{
-		number: "1", commit: "b23e38df", constants: []string{"internal/snapshot/tables.manifestVersion"},
-		written: "by default",
+		number: "1", commit: "b23e38df",
+		written: noLonger,
 		test:    "internal/snapshot/tables.TestManifestGolden", file: "testdata/v1/_manifest.json",
 	}, {
-		number: "2", commit: "c412eddf", constants: []string{"internal/snapshot/tables.lossyVersion"},
-		written: "if damaged key groups were left out",
-		test:    "internal/snapshot/tables.TestManifestGolden", file: "testdata/v2/_manifest.json",
+		number: "2", commit: "c412eddf", constants: []string{"internal/snapshot/tables.manifestVersion"},
+		test: "internal/snapshot/tables.TestManifestGolden", file: "testdata/v2/_manifest.json",
 	}}},
 
 	// Sources.
@@ -127,16 +126,15 @@ var storedFormats = []storedFormat{
 		test:    "connectors/file.TestFirstFormat", literal: `DecodeString("01" +`,
 	}, {
 		number: "2", commit: "c34bed91",
-		written: "by default",
+		written: noLonger,
 		test:    "connectors/file.TestSplitGolden", literal: `golden = "02" +`,
 	}, {
 		number: "3", commit: "b0caad1a",
-		written: "while a CSV or Parquet file is [divided](connectors/files.md#read-files)",
+		written: noLonger,
 		test:    "connectors/file.TestRowSplitGolden", literal: `"03" + "00022f74"`,
 	}, {
 		number: "4", commit: "b999e6f1", constants: []string{"internal/snapshot/position.FilesFormat"},
-		written: "while a file is partly read, with the checksum of that part",
-		test:    "connectors/file.TestChecksumGolden", literal: `"04" + "00022f74"`,
+		test: "connectors/file.TestChecksumGolden", literal: `"04" + "00022f74"`,
 	}}},
 	{name: "the files that `Watch` has found", first: 0x81, versions: []formatVersion{{
 		number: "0x81", commit: "c34bed91", constants: []string{"internal/snapshot/position.FoundNamesFormat"},
@@ -175,16 +173,15 @@ var storedFormats = []storedFormat{
 		test:    "connectors/kafka.TestSplitFormat", literal: `"\x01" + fields`,
 	}, {
 		number: "2", commit: "b8b5a8e8",
-		written: "by default",
+		written: noLonger,
 		test:    "connectors/kafka.TestSplitFormat", literal: `"\x02" + fields`,
 	}, {
 		number: "3", commit: "61a6e38a",
-		written: "with a period of `FromTime` or `UntilTime`",
+		written: noLonger,
 		test:    "connectors/kafka.TestSplitFormat", literal: `"\x03" + fields`,
 	}, {
 		number: "4", commit: "9e079cd6", constants: []string{"internal/snapshot/position.partitionFormat"},
-		written: "in a source of [changes](connectors/kafka.md#changes-of-a-table)",
-		test:    "connectors/kafka.TestSplitFormat", literal: `"\x04" + want[1:]`,
+		test: "connectors/kafka.TestSplitFormat", literal: `"\x04" + want[1:]`,
 	}}},
 	{name: "splits of RabbitMQ", versions: []formatVersion{{
 		number: "1", commit: "e5504343",
@@ -192,20 +189,19 @@ var storedFormats = []storedFormat{
 		test:    "connectors/rabbitmq.TestFormat1", literal: `"\x01\x06orders`,
 	}, {
 		number: "2", commit: "fa3dc8e2",
-		written: "for the list of assigned queues",
+		written: noLonger,
 		test:    "connectors/rabbitmq.TestQueueGolden", literal: `"\x02\x06orders`,
 	}, {
 		number: "3", commit: "3c8dbeb4",
-		written: "by a [move](reference/snapshots.md#moving-a-source) of a stream in format 2",
+		written: noLonger,
 		test:    "connectors/rabbitmq.TestMovedQueueGolden", literal: `"\x03\x06orders`,
 	}, {
 		number: "4", commit: "9f707497", constants: []string{"internal/snapshot/position.queueFormat"},
-		written: "by default",
-		test:    "connectors/rabbitmq.TestQueueOriginGolden", literal: `"\x04\x06orders`,
+		test: "connectors/rabbitmq.TestQueueOriginGolden", literal: `"\x04\x06orders`,
 	}}},
 	{name: "the hashes of earlier ids in a split of RabbitMQ", versions: []formatVersion{{
 		commit:  "8b5fe7a4",
-		written: "for a queue; earlier releases take them for one id",
+		written: "for a queue",
 		test:    "connectors/rabbitmq.TestPastGolden", literal: `"\x02\x06orders\x00" + "\x03`,
 	}}},
 	{name: "splits of a table scan", versions: []formatVersion{{
@@ -226,7 +222,7 @@ var storedFormats = []storedFormat{
 	}}},
 	{name: "the removed tables in a split of PostgreSQL's changes", versions: []formatVersion{{
 		commit:  "4b0cbd13",
-		written: "after an upgrade has removed a table; earlier releases discard them",
+		written: "after an upgrade has removed a table",
 		test:    "connectors/postgres/cdc.TestRemovedTables", literal: `"\x02\x06\x00\x00\x01p`,
 	}}},
 	{name: "positions of an HTTP source", versions: []formatVersion{{

@@ -56,23 +56,6 @@ func TestGoldenChunks(t *testing.T) {
 	}
 }
 
-// Only files that need version 4 have it, so that earlier releases read the others and refuse these.
-func TestVersionOfFiles(t *testing.T) {
-	for i, o := range append(longOps(), op{KindMerge, key(1, "e"), listOf(metapb.StateKind_STATE_KIND_LIST, 0, "short")}) {
-		for _, plain := range []bool{false, true} {
-			r := write(t, Options{ID: "r", Dir: t.TempDir(), InlineLimit: 1 << 20, Plain: plain}, []op{o})
-			it := NewIter(t.Context(), r, nil, stream.AllKeyGroups)
-			if _, ok := it.Next(); !ok {
-				t.Fatal(it.Err())
-			}
-			if got, want := it.table.prop.Long, i == 2 || i < 2 && !plain; got != want {
-				t.Errorf("entry %d, plain: %t: version 4: %t", i, plain, got)
-			}
-			it.Close()
-		}
-	}
-}
-
 // A merge in chunks gives the same value as one in memory, without ever having more than a chunk.
 func TestMergeInChunks(t *testing.T) {
 	k := key(1, "k")

@@ -11,9 +11,9 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// The format of a run, version 2. NB: persisted; nothing here may change, only be added under a
-// new version. Version 1 is read too: it has no operands, no lists in pieces, and no count of
-// operands in its property. Version 3, for state that fits into memory, is in plain.go.
+// The format of a run, version 4. NB: persisted; nothing here may change, only be added under a
+// new version. Versions 1 and 2 are read too. Version 1 has no operands, no lists in pieces, and no count
+// of operands in its property. Version 3, for state that fits into memory, is in plain.go.
 //
 // A run's files are SSTables of Pebble's table format 7: columnar blocks, block checksums crc32c,
 // a footer checksum, and the comparer "leveldb.BytewiseComparator" (the order of bytes). They
@@ -32,7 +32,7 @@ import (
 //
 // The table property "weir.run" (after one byte, as Pebble has before each such property) is
 //
-//	byte       format version: 2
+//	byte       format version: 4
 //	string     id of the run (string: uvarint length, bytes)
 //	uvarint    number of the file in the run, from 0
 //	string     name of the hash that key groups come from: "xxh3-64/seed0"
@@ -44,8 +44,7 @@ import (
 //
 // The last of these schemas may be a timer index instead; see timers.go.
 //
-// Version 4 is version 2 with two additions, and is written only for files that use one of them. A
-// plain file that does so keeps the 3 in its footer.
+// Version 4 adds two things to version 2. A plain file may use them too, and keeps the 3 in its footer.
 //
 //   - A value of an SSTable may be in chunks: consecutive entries of one file with the same key. The
 //     sequence number of each is the number of the value's bytes after it. The first has the kind of
@@ -58,12 +57,8 @@ import (
 // its tail, which begins after the last data block. They find damage and mistakes, not an
 // attacker: xxh3-128 takes 1 ns for 18 bytes, SHA-256 ten times as long.
 
-// FormatVersion is the version of the SSTables that Writer writes, and of the property of all files,
-// unless they need longVersion.
-const FormatVersion = 2
-
-// longVersion is the version of files with values in chunks or with operands of maps.
-const longVersion = 4
+// FormatVersion is the version of the SSTables that Writer writes, and of the property of all files.
+const FormatVersion = 4
 
 const (
 	propertyName = "weir.run"
@@ -106,7 +101,6 @@ type properties struct {
 	Entries  uint64
 	Operands uint64 // among Entries
 	Chunks   uint64 // that continue a value; they are not among Entries
-	Long     bool   // the file needs longVersion
 	Schemas  []Schema
 	Timers   TimerIndex // of a file that is being written; a decoded one has it in Schemas
 }
@@ -116,12 +110,7 @@ func appendString[S string | []byte](dst []byte, s S) []byte {
 }
 
 func (p *properties) append(dst []byte) []byte {
-	long := p.Long || p.Chunks > 0
-	if long {
-		dst = append(dst, longVersion)
-	} else {
-		dst = append(dst, FormatVersion)
-	}
+	dst = append(dst, FormatVersion)
 	dst = appendString(dst, p.ID)
 	dst = binary.AppendUvarint(dst, uint64(p.Number))
 	dst = appendString(dst, stream.HashName)
@@ -129,9 +118,7 @@ func (p *properties) append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint16(dst, uint16(p.Groups.Last))
 	dst = binary.AppendUvarint(dst, p.Entries)
 	dst = binary.AppendUvarint(dst, p.Operands)
-	if long {
-		dst = binary.AppendUvarint(dst, p.Chunks)
-	}
+	dst = binary.AppendUvarint(dst, p.Chunks)
 	dst = append(dst, 0) // range deletions
 	schemas := p.Timers.appendTo(p.Schemas)
 	dst = binary.AppendUvarint(dst, uint64(len(schemas)))
@@ -157,8 +144,8 @@ func decodeProperties(b []byte) (p properties, err error) {
 	if len(b) == 0 {
 		return p, fmt.Errorf("the SSTable has no property %q: not a run: %w", propertyName, ErrCorrupt)
 	}
-	if b[0] < 1 || b[0] > FormatVersion && b[0] != longVersion {
-		return p, fmt.Errorf("run format %d is not known (this version reads 1 to %d; a newer release wrote the snapshot): %w", b[0], longVersion, ErrFormat)
+	if b[0] < 1 || b[0] > FormatVersion || b[0] == plainVersion {
+		return p, fmt.Errorf("run format %d is not known (this version reads 1 to %d; a newer release wrote the snapshot): %w", b[0], FormatVersion, ErrFormat)
 	}
 	d := decoder{statebackend.FieldDecoder{Rest: b[1:]}}
 	p.ID = string(d.Bytes(d.Uvarint()))
@@ -169,7 +156,7 @@ func decodeProperties(b []byte) (p properties, err error) {
 	if b[0] > 1 {
 		p.Operands = d.Uvarint()
 	}
-	if p.Long = b[0] == longVersion; p.Long {
+	if b[0] >= 4 {
 		p.Chunks = d.Uvarint()
 	}
 	rangeDeletions := d.Uvarint()

@@ -168,14 +168,18 @@ func rewriteGolden(t *testing.T, dir string) {
 	}
 }
 
-// TestLayout compares the encodings of format 2 byte by byte, and those of format 1 that differ.
+// TestLayout compares the encodings of format 4 byte by byte, and decodes those of earlier formats that differ.
 func TestLayout(t *testing.T) {
 	p := properties{
 		ID: "e1.n1-0", Number: 3, Groups: stream.KeyGroupRange{First: 1, Last: 0x203}, Entries: 300, Operands: 4, Schemas: []Schema{{5, []byte("s")}},
 	}
 	const head, tail = "0765312e6e312d30" + "03" + "0d787868332d36342f7365656430" + "0001" + "0203" + "ac02", "00" + "01" + "05" + "0173"
-	if got := hex.EncodeToString(p.append(nil)); got != "02"+head+"04"+tail {
-		t.Errorf("properties: %s, want %s", got, "02"+head+"04"+tail)
+	if got := hex.EncodeToString(p.append(nil)); got != "04"+head+"0400"+tail {
+		t.Errorf("properties: %s, want %s", got, "04"+head+"0400"+tail)
+	}
+	second, _ := hex.DecodeString("02" + head + "04" + tail)
+	if got, err := decodeProperties(second); err != nil || !reflect.DeepEqual(got, p) {
+		t.Errorf("format 2 is read as %+v, %v", got, err)
 	}
 	b, err := hex.DecodeString("01" + head + tail)
 	if err != nil {

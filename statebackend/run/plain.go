@@ -160,7 +160,7 @@ func isPlain(tail []byte) bool {
 // readPlain reads index and property of a plain file of size bytes, which tail ends.
 func readPlain(tail []byte, size int64) (blocks []blockPlace, p properties, err error) {
 	if v := tail[len(tail)-1]; v != plainVersion {
-		return nil, p, fmt.Errorf("run format %d is not known (this version reads 1 to %d; a newer release wrote the snapshot): %w", v, longVersion, ErrFormat)
+		return nil, p, fmt.Errorf("run format %d is not known (this version reads 1 to %d; a newer release wrote the snapshot): %w", v, FormatVersion, ErrFormat)
 	}
 	end := len(tail) - plainFooter
 	index, prop := uint64(binary.LittleEndian.Uint32(tail[end:])), uint64(binary.LittleEndian.Uint32(tail[end+4:]))

@@ -184,7 +184,6 @@ func (w *Writer) addValue(kind Kind, key, value []byte, rest int64) error {
 	}
 	if kind == KindMerge {
 		w.f.prop.Operands++
-		w.f.prop.Long = w.f.prop.Long || statebackend.IsOfMap(value)
 	}
 	if rest > 0 || len(value) > MaxWhole && !w.o.Plain {
 		return w.addChunks(kind, key, value, rest)

@@ -23,8 +23,8 @@ type timedTail struct {
 // timeIn finds the time at the beginning of the slot: the array has 0 elements.
 var _ [unsafe.Offsetof(timedTail{}.at)]struct{} = [0]struct{}{}
 
-// longPane is the number of bytes from which the list of a pane gets operands. Runs without them keep
-// the format that earlier releases read.
+// longPane is the number of bytes from which the list of a pane gets operands. A shorter one is
+// written whole.
 const longPane = 64 << 10
 
 // NewPaneLists declares panes of lists in s. In a run they are slices.

@@ -37,8 +37,7 @@ import (
 // In a range of a Parquet file next stays the same and row advances; see file.groupsOf for its rows.
 // In a range of a CSV file a row begins at next and at end, and row is 0.
 //
-// Format 1 has no undivided files, format 2 no divided files of rows, and format 3 no checksums. A
-// split is written in the lowest format from 2 on that can hold it, so that older programs can read it.
+// Format 1 has no undivided files, format 2 no divided files of rows, and format 3 no checksums.
 //
 // NB: persisted; a new layout takes a new format number.
 const FilesFormat = 4
@@ -145,10 +144,7 @@ const (
 
 // EncodeRanges returns ranges as a split.
 func EncodeRanges(ranges []Range) []byte {
-	b := []byte{2}
-	if slices.ContainsFunc(ranges, func(r Range) bool { return r.Summed > 0 }) {
-		b[0] = 4
-	}
+	b := []byte{FilesFormat}
 	before := ""
 	for _, r := range ranges {
 		b = AppendPath(b, before, r.Path)
@@ -165,14 +161,11 @@ func EncodeRanges(ranges []Range) []byte {
 		case r.Whole:
 			b = append(b, flagWhole)
 		case r.Rows:
-			b[0] = max(b[0], 3)
 			b = binary.AppendUvarint(append(b, flag|flagRows), uint64(r.Row))
 		default:
 			b = append(b, flag)
 		}
-		if b[0] >= 4 {
-			b = binary.AppendUvarint(b, uint64(r.Summed))
-		}
+		b = binary.AppendUvarint(b, uint64(r.Summed))
 		if r.Summed > 0 {
 			b = binary.LittleEndian.AppendUint32(b, r.Checksum)
 		}

@@ -12,8 +12,7 @@ import (
 
 // partitionFormat is the format of a partition in the state of the enumerator and the readers:
 //
-//	1 byte    format: 4; 3 has no since, 2 has no period either, and 1 no id. A split is written in the
-//	          lowest format from 2 on that holds it
+//	1 byte    format: 4; 3 has no since, 2 has no period either, and 1 no id.
 //	1 byte    0: to be read; 1: known, that is assigned to a reader or read to its end (enumerator only);
 //	          2: the reader has found the topic deleted (readers only)
 //	uvarint   length of the topic's name, then the name
@@ -42,18 +41,12 @@ type Partition struct {
 }
 
 // Unresolved is the value of Partition.SkipTo after a move by time. From then holds the time, Next
-// is 0, and the reader asks the broker for the offset. A reader of an earlier release reaches the
-// same record by skipping from the beginning of the partition.
+// is 0, and the reader asks the broker for the offset.
 const Unresolved = math.MaxInt64
 
 // Encode returns p as a split.
 func (p Partition) Encode() []byte {
 	b := []byte{partitionFormat, 0}
-	if p.Since == 0 { // so that a job can be rolled back to a program that does not know the newer fields
-		if b[0] = 3; p.SkipTo == 0 && p.From == 0 && p.Until == 0 {
-			b[0] = 2
-		}
-	}
 	if p.Known {
 		b[1] = 1
 	} else if p.Deleted {
@@ -63,12 +56,8 @@ func (p Partition) Encode() []byte {
 	b = binary.AppendVarint(b, p.Next)
 	b = binary.AppendVarint(b, int64(p.Epoch))
 	b = append(binary.AppendVarint(b, p.End), p.ID[:]...)
-	if b[0] > 2 {
-		b = binary.AppendVarint(binary.AppendVarint(binary.AppendVarint(b, p.SkipTo), p.From), p.Until)
-	}
-	if b[0] > 3 {
-		b = binary.AppendVarint(b, p.Since)
-	}
+	b = binary.AppendVarint(binary.AppendVarint(binary.AppendVarint(b, p.SkipTo), p.From), p.Until)
+	b = binary.AppendVarint(b, p.Since)
 	return b
 }
 

@@ -12,7 +12,7 @@ import (
 
 // queueFormat is the format of a queue in the state of the enumerator and the readers:
 //
-//	1 byte    format: 4; without an Origin 2, or 3 from a move until the next message is read
+//	1 byte    format: 4
 //	uvarint   length of the queue's name, then the name
 //	varint    next offset of a stream; 0: the first one, -1: the next one that is written
 //	varint    from format 3 on: the time that it was moved to, in seconds; 0: it was moved to the offset
@@ -21,7 +21,7 @@ import (
 //	3 texts   the address, cluster and virtual host of the broker, each like the name
 //	rest      the ids and messages of a queue that is not a stream; see package rabbitmq
 //
-// Format 1 has no offset, and another rest.
+// Format 3 was written only after a move. Format 1 has no offset, and another rest.
 //
 // NB: persisted; a new layout takes a new format number.
 const queueFormat = 4
@@ -57,18 +57,12 @@ type Queue struct {
 
 // Encode returns q as a split. Rest must not be in format 1.
 func (q Queue) Encode() []byte {
-	b := binary.AppendVarint(appendText([]byte{2}, q.Name), q.Offset)
-	switch o := q.Origin; {
-	case o != QueueOrigin{}:
-		b[0] = queueFormat
-		b = append(binary.AppendVarint(b, q.Since), q.flags())
-		b = binary.AppendUvarint(b, uint64(o.Digest))
-		for _, text := range []string{o.Broker.Address, o.Broker.Cluster, o.Broker.VirtualHost} {
-			b = appendText(b, text)
-		}
-	case q.Moved:
-		b[0] = 3
-		b = binary.AppendVarint(b, q.Since)
+	b := binary.AppendVarint(appendText([]byte{queueFormat}, q.Name), q.Offset)
+	b = append(binary.AppendVarint(b, q.Since), q.flags())
+	o := q.Origin
+	b = binary.AppendUvarint(b, uint64(o.Digest))
+	for _, text := range []string{o.Broker.Address, o.Broker.Cluster, o.Broker.VirtualHost} {
+		b = appendText(b, text)
 	}
 	return append(b, q.Rest...)
 }

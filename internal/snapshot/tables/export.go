@@ -83,9 +83,6 @@ func Export(ctx context.Context, src, dst string, o ExportOptions) (_ *Manifest,
 			return nil, fmt.Errorf("export %s: %w", s.Folder, err)
 		}
 	}
-	if len(m.Lost) > 0 {
-		m.Version = lossyVersion
-	}
 	_, absent := os.Stat(dst)
 	store, err := objstore.Parse(dst)
 	if err != nil {

@@ -22,12 +22,8 @@ const (
 	restFolder   = snapshot.RestFolder
 )
 
-// Versions of Manifest. One with Lost has lossyVersion, which earlier releases refuse: they would take
-// the export for a complete one. NB: persisted; fields may only be added.
-const (
-	manifestVersion = 1
-	lossyVersion    = 2
-)
+// manifestVersion is the version of Manifest. Version 1 has no Lost. NB: persisted; fields may only be added.
+const manifestVersion = 2
 
 // Manifest describes an export.
 type Manifest struct {
@@ -223,8 +219,8 @@ func (f *folder) readManifest(ctx context.Context) error {
 	m := &Manifest{}
 	if err := json.Unmarshal([]byte(strings.TrimPrefix(string(b), "\uFEFF")), m); err != nil || m.Version < 1 {
 		return refuse("%s is not the manifest of an export: export again", objstore.Join(f.at, manifestFile))
-	} else if m.Version > lossyVersion {
-		return refuse("%s has version %d, and this release reads %d: use a newer one", objstore.Join(f.at, manifestFile), m.Version, lossyVersion)
+	} else if m.Version > manifestVersion {
+		return refuse("%s has version %d, and this release reads %d: use a newer one", objstore.Join(f.at, manifestFile), m.Version, manifestVersion)
 	}
 	f.manifest = m
 	return nil
