@@ -30,7 +30,7 @@
 // In a versioned bucket each deleted entry leaves a delete marker, which a listing of log/ has to
 // skip. So in a bucket the rules are applied with reads and with listings of single blocks:
 //   - Before a process writes entry n, it adds the block of n+1 to the index, and it marks the entry
-//     as indexed. Weir 0.1 does neither, ignores both, and always lists the whole log.
+//     as indexed. A log that Weir 0.1 has written has neither.
 //   - A reader lists the last blocks back to a snapshot, and then checks that the next block is not
 //     in the index. If its trusted entry and all that it has read since are indexed, this confirms
 //     them as a whole listing would. The log can reach the next block without adding it only
@@ -40,10 +40,6 @@
 //   - A claim is verified by the same kind of listing. If a compaction hides the snapshots from that
 //     listing, the claim is in the compaction's block or the one before. A compaction lists both,
 //     so it has deleted the claim. The first one after a leader without an index lists everything.
-//   - Weir 0.1 accepts its claim in any block, unless a listing shows a later snapshot or the claim
-//     is deleted. It gives up after 10 s. So a compaction that lists only the last blocks deletes a
-//     snapshot only if a later one is 30 s old, and no listing that short can miss them all. If a
-//     stopped clock defeats this, the new leader's first read finds the gap and fences it.
 //   - A leader's read needs no listing. The entry after its own can only be a claim, so if that is
 //     not found, it was never written. To notice a restored backup, the leader also reads back its
 //     newest entry and the one that was newest at its last read. Only a backup that was both made

@@ -285,9 +285,6 @@ func (s *Store) markWentBack(why string) error {
 func (s *Store) maybeCompact(ctx context.Context, l *leadership) error {
 	n := s.state.number
 	s.base = max(s.base, s.compacted.Load())
-	if time.Since(s.agingSince) >= snapshotGrace {
-		s.aged, s.aging, s.agingSince = s.aging, s.base, time.Now()
-	}
 	if s.pending != nil || n < s.base+s.o.Each || s.compacting.Load() {
 		return nil
 	}
@@ -297,14 +294,14 @@ func (s *Store) maybeCompact(ctx context.Context, l *leadership) error {
 	}
 	// The first compaction after a leader without an index lists the whole log, which is where that
 	// leader may have left objects.
-	objects, r, partial, aged := s.objects, s.state, s.state.unindexed < s.base, s.aged
+	objects, r, partial := s.objects, s.state, s.state.unindexed < s.base
 	r.values = maps.Clone(r.values)
 	s.compacting.Store(true)
 	s.background.Go(func() {
 		defer s.compacting.Store(false)
 		ctx, cancel := context.WithTimeout(l.ctx, compactTimeout)
 		defer cancel()
-		if err := s.compact(ctx, objects, &r, partial, aged); err != nil {
+		if err := s.compact(ctx, objects, &r, partial); err != nil {
 			s.setWriteError(err)
 			return
 		}
@@ -315,10 +312,8 @@ func (s *Store) maybeCompact(ctx context.Context, l *leadership) error {
 
 // compact writes r as a snapshot and deletes the objects that this makes obsolete. It runs without
 // the lock, because it may take longer than the lease. The leader's own reads cope with it as they
-// do with a compaction by another process. If partial is set, it lists only the last blocks,
-// and keeps the snapshots from aged on: it may miss a late claim of Weir 0.1, whose writer must then
-// find one of them.
-func (s *Store) compact(ctx context.Context, objects objstore.Store, r *state, partial bool, aged uint64) error {
+// do with a compaction by another process. If partial is set, it lists only the last blocks.
+func (s *Store) compact(ctx context.Context, objects objstore.Store, r *state, partial bool) error {
 	err := objstore.Put(ctx, objects, snapshotName(r.number), bytes.NewReader(encode(r)))
 	if err != nil && !errors.Is(err, objstore.ErrExists) { // an earlier attempt may have written it
 		return fmt.Errorf("write a snapshot: %w", err)
@@ -333,12 +328,6 @@ func (s *Store) compact(ctx context.Context, objects objstore.Store, r *state, p
 		return fmt.Errorf("list old entries: %w", err)
 	}
 	entries, snapshots := l.before(r.number, r.claims)
-	if partial {
-		// The snapshots that earlier compactions have kept may be in blocks that were not listed.
-		l.snapshots = slices.Compact(slices.Sorted(slices.Values(append(l.snapshots, s.kept...))))
-		_, snapshots = l.before(aged, nil)
-		s.kept = slices.DeleteFunc(l.snapshots, func(n uint64) bool { return n < aged })
-	}
 	if err := objects.Delete(ctx, entries...); err != nil { // applyOwn needs entries to be deleted first
 		return err
 	}

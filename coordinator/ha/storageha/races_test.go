@@ -111,43 +111,6 @@ func TestClaimRacesSnapshot(t *testing.T) {
 	})
 }
 
-// TestLateClaimOfRelease checks a delayed claim of Weir 0.1 in a block that compactions no longer
-// list. That release accepts its claim if the claim still exists after a listing that has no later
-// snapshot, and it gives up after requestTimeout. So each such listing must show a snapshot, even
-// if it misses all objects that are created or deleted meanwhile.
-func TestLateClaimOfRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		objects := objstore.NewMemory("test")
-		leader := openRival(t, objects)
-		l := campaign(t, leader, "a")
-		defer l.stop()
-		check(t, leader.sync(t.Context()))
-		stale := leader.state.nextClaim("x", nil)
-		for range 4 {
-			advanceLog(t, leader, l)
-		}
-		check(t, objstore.Put(t.Context(), objects, entryName(stale.Number), bytes.NewReader(encode(stale))))
-		busy := func() {
-			for began := time.Now(); time.Since(began) < requestTimeout; {
-				advanceLog(t, leader, l)
-			}
-		}
-		for range 20 {
-			shown, err := listLog(t.Context(), slowListing{objects, busy})
-			check(t, err)
-			survives, err := ha.Exists(t.Context(), objects, entryName(stale.Number))
-			if check(t, err); survives && shown.snapshot < stale.Number {
-				t.Fatal("Weir 0.1 would accept its claim")
-			}
-		}
-		<-time.After(3 * snapshotGrace)
-		all, err := listLog(t.Context(), objects)
-		if check(t, err); len(all.snapshots) > int(2*snapshotGrace/leader.o.Beat) {
-			t.Errorf("the snapshots %v are left", all.snapshots)
-		}
-	})
-}
-
 // overtakenListing lists the objects of the store old, and then calls meanwhile.
 type overtakenListing struct {
 	objstore.Store

@@ -44,9 +44,6 @@ const (
 	requestTimeout = 10 * time.Second
 	// compactTimeout bounds a compaction, which may write many megabytes.
 	compactTimeout = time.Minute
-	// snapshotGrace is how long a snapshot outlives its successor's creation if compactions list
-	// only the last blocks. It is well above the 10 s in which Weir 0.1 must verify a claim.
-	snapshotGrace = 30 * time.Second
 	// snapshotEach is the default of Options.Each. A new leader reads about this many entries, and
 	// they fit into one page of an object store's listing (1,000 names).
 	snapshotEach = 100
@@ -72,7 +69,6 @@ type Store struct {
 	queue      queue
 	compacting atomic.Bool
 	compacted  atomic.Uint64  // number of the snapshot of the last successful compaction
-	kept       []uint64       // the snapshots that it has left; owned by the running compaction
 	background sync.WaitGroup // hedged requests and the compaction; started under the lock
 
 	// The remaining fields are guarded by lock.
@@ -97,9 +93,6 @@ type Store struct {
 	checked   uint64 // the last entry that this process has confirmed to be in the store
 	checkedID string // id of that entry
 
-	aged       uint64    // a snapshot that was written at least snapshotGrace ago; or 0
-	aging      uint64    // the snapshot that becomes aged next
-	agingSince time.Time // when aging was known to exist
 }
 
 var (
