@@ -71,8 +71,7 @@ func newEnv(args []string, lookup func(string) string) *Env {
 		args: args, lookup: lookup,
 		plan: &metapb.Plan{
 			FormatVersion: job.PlanFormat, Name: programName(), Args: args, WeirVersion: buildflags.Version(),
-			InheritsSocket: true, Preloads: true, ReplaysSchemas: true, ForwardsEqualParallelism: true,
-			ReversesRenames: true, PreloadsFiles: true, KeepsCopies: true, DiscardsValues: true, Stores: objstore.Imported(),
+			ForwardsEqualParallelism: true, Stores: objstore.Imported(),
 		},
 		params: map[string]string{}, settings: map[string]string{}, defaults: map[string]string{},
 	}

@@ -22,7 +22,6 @@ import (
 	"github.com/weirstream/weir/internal/base/backoff"
 	"github.com/weirstream/weir/internal/base/identity"
 	"github.com/weirstream/weir/internal/base/network"
-	"github.com/weirstream/weir/internal/cluster/oldtext"
 )
 
 // DefaultAddress is the address of a JobManager that runs with default settings.
@@ -176,9 +175,6 @@ func (c *Client) Overview(ctx context.Context) (o api.Overview, err error) {
 // Jobs returns all jobs, newest first.
 func (c *Client) Jobs(ctx context.Context) (jobs []*api.Job, err error) {
 	err = c.get(ctx, "/jobs/describe", &jobs)
-	for _, j := range jobs {
-		completeWaits(j)
-	}
 	return jobs, err
 }
 
@@ -188,24 +184,7 @@ func (c *Client) Job(ctx context.Context, id string) (*api.Job, error) {
 	if err := c.get(ctx, "/jobs/"+url.PathEscape(id)+"/describe", j); err != nil {
 		return nil, err
 	}
-	completeWaits(j)
 	return j, nil
-}
-
-// completeWaits sets Wait.Awaits, which JobManagers of earlier releases do not send. j may be nil.
-func completeWaits(j *api.Job) {
-	if j == nil {
-		return
-	}
-	for i := range j.Waits {
-		switch w := &j.Waits[i]; {
-		case w.Awaits != "":
-		case oldtext.AwaitsSourceCommit(w.Server):
-			w.Awaits = api.AwaitsSourceCommit
-		case oldtext.AwaitsRowCorrection(w.Server):
-			w.Awaits = api.AwaitsRowCorrection
-		}
-	}
 }
 
 // Events returns up to 1,000 events of the job's history whose sequence number is greater than
@@ -216,8 +195,7 @@ func (c *Client) Events(ctx context.Context, id string, after uint64) ([]api.Eve
 	return resp.Events, err
 }
 
-// Recoveries returns the job's last recoveries from failures, newest first. A JobManager of an
-// older release responds with api.ErrNotFound.
+// Recoveries returns the job's last recoveries from failures, newest first.
 func (c *Client) Recoveries(ctx context.Context, id string) ([]api.Recovery, error) {
 	var resp api.Recoveries
 	err := c.get(ctx, "/jobs/"+url.PathEscape(id)+"/recoveries", &resp)

@@ -388,27 +388,3 @@ func TestLeaderIsSwitchedOff(t *testing.T) {
 		})
 	}
 }
-
-// TestWaitOfOlderJobManager checks that a wait that is described only in words gets its field.
-func TestWaitOfOlderJobManager(t *testing.T) {
-	old := api.Job{Waits: []api.Wait{{Server: "a commit of its source"}, {Server: "db:5432"}, {Server: "the correction of a row"}}}
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.Contains(r.URL.Path, id) {
-			respond(w, 200, old)
-		} else {
-			respond(w, 200, []api.Job{old})
-		}
-	}))
-	defer s.Close()
-	c := client(t, Options{Address: s.URL})
-	one, errOne := c.Job(t.Context(), id)
-	all, errAll := c.Jobs(t.Context())
-	if err := errors.Join(errOne, errAll); err != nil || len(all) != 1 {
-		t.Fatalf("%d jobs, %v", len(all), err)
-	}
-	for _, j := range append(all, one) {
-		if j.Waits[0].Awaits != api.AwaitsSourceCommit || j.Waits[1].Awaits != "" || j.Waits[2].Awaits != api.AwaitsRowCorrection {
-			t.Errorf("got %+v", j.Waits)
-		}
-	}
-}

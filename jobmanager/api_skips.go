@@ -103,7 +103,7 @@ func (a API) Poison(ctx context.Context, id job.ID) (*api.PoisonRecord, error) {
 	}
 	if f.ended != nil {
 		p = f.skips.Named(f.ended)
-		if p == nil && f.ended.Replays() && f.ended.Result.State == api.StateFailed {
+		if p == nil && f.ended.Result.State == api.StateFailed {
 			if why := a.whyNoSearch(ctx, f.ended); why != "" {
 				return nil, api.NewError(api.ErrNotFound, "NO_POISON_RECORD", fmt.Sprintf("job %s is not known to fail at a record", id), why)
 			}
@@ -199,13 +199,13 @@ func (a API) skipForEnded(ctx context.Context, f jobLookup, r api.SkipRequest, b
 			fmt.Sprintf("job %s has ended, and job %s has taken its place", id, newest), advice.Describe(newest).String())
 	}
 	named := f.skips.Named(f.ended)
-	if named == nil && f.ended.Replays() && f.ended.Result.State == api.StateFailed {
+	if named == nil && f.ended.Result.State == api.StateFailed {
 		return nil, api.NewError(api.ErrConflict, "NO_POISON_RECORD",
 			fmt.Sprintf("job %s has failed, and names no record that is not skipped yet", id),
 			advice.Describe(string(id)).For("to see the failure").String(),
 			cmp.Or(a.whyNoSearch(ctx, f.ended), fmt.Sprintf("Weir looks for the record when you %v", advice.StartAgain(string(id)))))
 	}
-	p, err := diagnosis.MaySkip(string(id), &metapb.Diagnosis{Named: named}, f.ended.Replays(), r.ID)
+	p, err := diagnosis.MaySkip(string(id), &metapb.Diagnosis{Named: named}, r.ID)
 	if err != nil {
 		return nil, err
 	}

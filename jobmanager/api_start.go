@@ -26,10 +26,7 @@ import (
 // StartAgain implements rest.Cluster.
 func (a API) StartAgain(ctx context.Context, id job.ID, r api.StartRequest) (api.Submitted, error) {
 	start := a.startAgain
-	//lint:ignore SA1019 released clients send it
-	if r.Follow {
-		start = a.startStandby
-	} else if r.Recovery != nil {
+	if r.Recovery != nil {
 		start = a.startRecovered
 	}
 	submitted, err := start(ctx, id, r)
@@ -65,6 +62,9 @@ func (a API) startAgain(ctx context.Context, id job.ID, r api.StartRequest) (api
 	}
 	defer p.release()
 	submitted, err := a.m.submit(ctx, p.Submission, p.factsOfStart(last, r, request))
+	if r.Upload == "" {
+		err = withRebuild(err, last, request.Chosen)
+	}
 	if err != nil && !request.Chosen && !request.Replaces {
 		return api.Submitted{}, a.withWayOut(ctx, err, last, r.Restore)
 	}
@@ -140,6 +140,9 @@ func (a API) checkStart(ctx context.Context, id job.ID, r api.StartRequest) (c a
 	}
 	defer p.release()
 	s, err := a.m.newStart(ctx, p.Submission, p.factsOfStart(last, r, request))
+	if r.Upload == "" {
+		err = withRebuild(err, last, request.Chosen)
+	}
 	if err != nil {
 		return c, err
 	}
@@ -147,9 +150,6 @@ func (a API) checkStart(ctx context.Context, id job.ID, r api.StartRequest) (c a
 	s.DryRun = true
 	if last.Result == nil && !request.Chosen {
 		s.depth = listFiles
-	}
-	if request.Replaces && lineage.HandedOver(last) { // clients of release 0.1 check a program during its upgrade
-		s.Request = nil
 	}
 	v, err := d.decide(ctx, s)
 	if c, err = viewOfCheck(s, v, err); err != nil {
@@ -186,8 +186,6 @@ func viewOfCheck(s *start, v lineage.Verdict, err error) (api.StartCheck, error)
 		c.Warnings = append([]string{}, v.Warnings()...)
 		c.Notices = v.Notices()
 	case !refused, err == s.unread, err == s.Snapshot.Damage: // the snapshot can't be read
-		return api.StartCheck{}, err
-	case refusal.Code == lineage.VersionMismatch: // clients of release 0.1 expect an error before they stop the job
 		return api.StartCheck{}, err
 	case refusal.Code != lineage.Incompatible: // otherwise the report has the problems
 		lineage.AddRefusal(&c, refusal)

@@ -14,7 +14,6 @@ import (
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/base/identity"
-	"github.com/weirstream/weir/internal/base/loop"
 	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/internal/snapshot/statecheck"
@@ -240,7 +239,7 @@ func (d *Dispatcher) checkEndedState(ctx context.Context, u *metapb.Upgrade, rec
 func (d *Dispatcher) checkMeans(ctx context.Context, u *metapb.Upgrade, r api.UpgradeRequest, old *ha.JobState, g *job.Graph) error {
 	// A blue/green upgrade needs free slots for the new job next to the old one. Requests that set
 	// Mode are exempt from this check: they come from deployment tools, which add slots on demand.
-	if u.BlueGreen && r.Mode == "" && !u.ClientStops {
+	if u.BlueGreen && r.Mode == "" {
 		free, err := askLeader(ctx, d, func(d *Dispatcher, respond func(int, error)) { respond(d.pool.Free(), nil) })
 		if err != nil {
 			return err
@@ -258,38 +257,4 @@ func (d *Dispatcher) checkMeans(ctx context.Context, u *metapb.Upgrade, r api.Up
 			advice.UpgradeWithoutSavepoint().String())
 	}
 	return nil
-}
-
-// startStandby serves a start request with "follow": true. It begins a blue/green upgrade in which
-// the client, not the JobManager, stops the old job. It returns as soon as the new job has been
-// accepted as a standby.
-func (a API) startStandby(ctx context.Context, id job.ID, r api.StartRequest) (api.Submitted, error) {
-	if r.WithoutState {
-		return api.Submitted{}, api.NewError(api.ErrInvalid, "BAD_REQUEST",
-			"a job that follows another one starts from its newest checkpoint, not without state")
-	}
-	r.ID = cmp.Or(r.ID, randomHex(16))
-	if err := job.ID(r.ID).Validate(); err != nil {
-		return api.Submitted{}, fmt.Errorf("%w: %w", ErrRefused, err)
-	}
-	request := api.UpgradeRequest{
-		TriggerID: r.ID, Upload: r.Upload, Args: r.Args, Settings: r.Settings, Restore: r.Restore, BlueGreen: true,
-	}
-	u, err := a.newUpgrade(ctx, id, request)
-	if err != nil {
-		return api.Submitted{}, err
-	}
-	u.NewJob, u.ClientStops, u.Digest = r.ID, true, ""
-	view, err := a.beginUpgrade(ctx, u, request)
-	for ; err == nil && (view.Phase == api.UpgradeCheck ||
-		view.Phase == api.UpgradeRollback); view, err = a.UpgradeStatus(ctx, u.TriggerId) {
-		loop.Pause(ctx, upgradePoll)
-	}
-	if err != nil {
-		return api.Submitted{}, err
-	}
-	if _, err := a.m.findJob(ctx, job.ID(r.ID)); err != nil && view.Error != nil {
-		return api.Submitted{}, view.Error
-	}
-	return api.Submitted{JobID: r.ID}, nil
 }

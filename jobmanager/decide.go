@@ -13,7 +13,6 @@ import (
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/internal/cluster/job"
-	"github.com/weirstream/weir/internal/cluster/oldtext"
 	"github.com/weirstream/weir/internal/snapshot/statecheck"
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/lineage"
@@ -129,7 +128,6 @@ func (d *Dispatcher) gather(ctx context.Context, s *start) (err error) {
 func (d *Dispatcher) verdict(s *start) (lineage.Verdict, error) {
 	facts := s.Facts
 	facts.Ended = d.jobTable.endedStates()
-	facts.Encryption = d.manager.cfg.Settings[config.S3Encryption.Key]
 	facts.TaskManagers = map[string]string{}
 	for _, tm := range d.taskManagers() {
 		facts.TaskManagers[tm.ID()] = tm.Hello.Version
@@ -141,9 +139,6 @@ func (d *Dispatcher) verdict(s *start) (lineage.Verdict, error) {
 			other := lineage.RunningJob{Record: m.Accepted(), Plan: m.Plan(), SavepointDir: m.Settings().SavepointDir}
 			facts.Running = append(facts.Running, other)
 		}
-	}
-	if old := d.jobTable.get(job.ID(s.After)).accepted(); old != nil && (s.Kind == lineage.ByUpgrade || s.Kind == lineage.BySwitch) {
-		facts.Republishing = oldtext.RepublishingSinks(d.planOf(old), s.Plan)
 	}
 	return d.publications(s.seen).Decide(facts)
 }

@@ -20,12 +20,12 @@ func sameWarnings(c api.StartCheck, s api.Submitted) bool {
 	return slices.EqualFunc(s.Warnings, c.Warnings, strings.HasPrefix)
 }
 
-// planAs makes tm plan programs that are built with this version. The argument "fail" makes one fail.
-func planAs(tm *scriptedTM, version string) {
+// planAs makes tm plan programs that are built with this version, and have these warnings. The argument "fail" makes one fail.
+func planAs(tm *scriptedTM, version string, warnings ...string) {
 	tm.set(func() {
 		tm.plans = func(q *weirpb.MakePlan) (*weirpb.ProgramPlan, error) {
 			plan := testPlan()
-			plan.Args, plan.WeirVersion, plan.Preloads = q.Args, version, true
+			plan.Args, plan.WeirVersion, plan.Operators[0].Warnings = q.Args, version, warnings
 			return &weirpb.ProgramPlan{Plan: job.PlanBytes(plan)}, nil
 		}
 	})
@@ -41,20 +41,18 @@ func (w *world) eventTexts(id string) (texts []string) {
 	return texts
 }
 
-// TestEachStartGathersTheSame checks that a fact about the cluster reaches each way to start a job and its
+// TestEachStartGathersTheSame checks that a fact about the program reaches each way to start a job and its
 // check, and becomes one warning in the response and one in the job's events.
 func TestEachStartGathersTheSame(t *testing.T) {
-	const ignores = "ignores s3.sse.type"
+	const warning = "the program has a warning"
 	inWorld(t, func(t *testing.T, w *world) {
-		w.settings = map[string]string{"s3.sse.type": "sse-kms"}
-		w.restartAs("")
 		a := func() API { return w.manager.API() }
-		planAs(w.upgradable(), "0.1.0")
-		planAs(w.join("tm2"), "0.1.0")
+		planAs(w.upgradable(), "", warning)
+		planAs(w.join("tm2"), "", warning)
 		w.checkpoints(1)
 		once := func(way string, said []string, id string) {
 			t.Helper()
-			if count(said, ignores) != 1 || id != "" && count(w.eventTexts(id), ignores) != 1 {
+			if count(said, warning) != 1 || id != "" && count(w.eventTexts(id), warning) != 1 {
 				t.Errorf("%s says %q", way, said)
 			}
 		}
@@ -67,8 +65,7 @@ func TestEachStartGathersTheSame(t *testing.T) {
 			u := w.upgrade(id, r)
 			id = u.Job
 			w.until("the job has a checkpoint", func() bool { return w.viewOf(job.ID(id)).Checkpoints.Completed > 0 })
-			notes := slices.DeleteFunc(u.Notes, func(note string) bool { return strings.Contains(note, "Weir  ") }) // of the first job
-			once(way, notes, map[bool]string{true: id}[u.Error == nil])
+			once(way, u.Notes, map[bool]string{true: id}[u.Error == nil])
 		}
 		must(0, w.manager.Cancel(t.Context(), job.ID(id)))(t)
 		must(w.manager.Wait(t.Context(), job.ID(id)))(t)
@@ -86,19 +83,19 @@ func TestOldTaskManagers(t *testing.T) {
 	const older = "gets no slots on older TaskManagers"
 	inWorld(t, func(t *testing.T, w *world) {
 		a := w.manager.API()
-		planAs(w.upgradable(), "0.4.0")
+		planAs(w.upgradable(), "0.6.0")
 		id := job.ID(w.upgrade(string(testJob), api.UpgradeRequest{Args: []string{"v2"}}).Job)
 		old := w.join("tm2")
-		planAs(old, "0.4.0")
-		old.set(func() { old.editHello = func(h *weirpb.RegisterTaskManager) { h.Version = "0.3.0" } })
+		planAs(old, "0.6.0")
+		old.set(func() { old.editHello = func(h *weirpb.RegisterTaskManager) { h.Version = "0.5.0" } })
 		old.reconnect()
 		w.until("a check of a start warns", func() bool {
 			c := must(a.CheckStart(t.Context(), id, api.StartRequest{}))(t)
 			return c.Possible && count(c.Warnings, older) == 1
 		})
-		_, checked := a.CheckStart(t.Context(), id, api.StartRequest{Args: []string{"v3"}})
+		checked := must(a.CheckStart(t.Context(), id, api.StartRequest{Args: []string{"v3"}}))(t)
 		_, upgraded := a.Upgrade(t.Context(), id, api.UpgradeRequest{Args: []string{"v3"}})
-		if code(checked) != "VERSION_MISMATCH" || code(upgraded) != "VERSION_MISMATCH" {
+		if checked.Possible || count(checked.Problems, "VERSION_MISMATCH") != 1 || code(upgraded) != "VERSION_MISMATCH" {
 			t.Errorf("the check of an upgrade: %v; the upgrade: %v", checked, upgraded)
 		}
 		must(0, w.manager.Cancel(t.Context(), id))(t)

@@ -250,14 +250,15 @@ func (d *Dispatcher) startMaster(s *ha.JobState) error {
 	if err != nil && !errors.Is(err, submission.ErrNoObject) {
 		err = fmt.Errorf("%w: %w", jobmaster.ErrStore, err)
 	}
-	// Only a job that has not ended needs workers of a compatible version.
-	if err == nil && s.Result == nil {
+	// A job that is too new, and has not ended, is left to a newer leader.
+	outdated := d.manager.outdated(plan)
+	if err == nil && s.Result == nil && !outdated {
 		err = weirpb.Serves(d.manager.cfg.Version, plan.WeirVersion)
 	}
 	var m *jobmaster.Master
 	if err == nil {
 		o := d.common
-		o.Skips, o.Diagnosis = d.skipsOf(s.ID), d.inheritedDiagnosis(s)
+		o.Skips, o.Diagnosis, o.Outdated = d.skipsOf(s.ID), d.inheritedDiagnosis(s), outdated
 		m, err = jobmaster.New(o, s, plan, d.seq)
 	}
 	if err != nil {

@@ -35,7 +35,8 @@
 // JobMaster compares these reports with the persisted deployment of its job. The comment of package
 // execgraph describes these steps. takeoverreport.go only summarizes their outcome for the log and
 // the REST API. recovery.go has nothing to do with a takeover: it implements `weir recover`, for a
-// cluster that has lost its HA metadata.
+// cluster that has lost its HA metadata. A job whose program is too old is not taken over, but ended
+// (outdated.go).
 //
 // Package execgraph decides which subtasks keep running and which restart: execgraph/takeover.go
 // after the loss of the leader, and execgraph/lost.go after the loss of a worker or TaskManager.

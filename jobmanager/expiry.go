@@ -52,7 +52,7 @@ func (d *Dispatcher) forgetOld() {
 	waysBack := d.lineages.table.WaysBack(records)
 	for i, e := range all {
 		s := e.state
-		if i < d.manager.cfg.RetainJobs && s.Result.EndedAtMs >= oldest || d.lineages.table.Held(s) {
+		if i < d.manager.cfg.RetainJobs && s.Result.EndedAtMs >= oldest || d.lineages.table.Held(s) || d.lineages.table.Outdated(s) {
 			continue
 		}
 		id := s.Record.JobId

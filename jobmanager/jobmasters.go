@@ -26,7 +26,7 @@ func (p masterPort) Command(taskManager string, m *weirpb.ToTaskManager) { p.d.c
 // ProbeStore implements jobmaster.Leader.
 func (p masterPort) ProbeStore(ctx context.Context, taskManager string, q *weirpb.ProbeStore) (problem string, known bool) {
 	tm := p.d.taskManager(taskManager)
-	if tm == nil || !tm.Hello.Probes {
+	if tm == nil {
 		return "", false
 	}
 	response, err := tm.Ask(ctx, p.d.epoch(), &weirpb.Ask{Question: &weirpb.Ask_ProbeStore{ProbeStore: q}})

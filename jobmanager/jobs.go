@@ -77,9 +77,18 @@ func brokenJobError(id job.ID, cause error) error {
 }
 
 // Cancel persists the request to cancel a job and returns without waiting for the job to end. It
-// returns ErrEnded if the job has already finished or failed.
+// returns ErrEnded if the job has already finished or failed. An outdated job no longer waits for a
+// rebuilt program.
 func (m *JobManager) Cancel(ctx context.Context, id job.ID) error {
-	f, err := tellMaster(ctx, m, id, func(master *jobmaster.Master) error { return master.Cancel(ctx, false) })
+	f, err := tellMaster(ctx, m, id, func(master *jobmaster.Master) error {
+		if master.Outdated() {
+			return jobmaster.ErrStopped // it is ending by itself
+		}
+		return master.Cancel(ctx, false)
+	})
+	if f.ended != nil && f.ended.Result.Outdated {
+		return m.giveUpOutdated(ctx, f.ended)
+	}
 	if f.ended != nil && f.ended.Result.State != "CANCELED" {
 		return fmt.Errorf("%w: job %s is %s", ErrEnded, id, f.ended.Result.State)
 	}
@@ -178,14 +187,16 @@ func (d *Dispatcher) endedView(e *jobEntry) *api.Job {
 	}
 	v = new(*v) // other requests share e.view
 	v.Poison, v.Skipped = nil, skips.Count()
-	if p := skips.Named(s); p != nil {
-		if e.plan == nil {
-			e.plan = d.planOf(s.Record)
-		}
+	v.Held = d.lineages.table.Held(s)
+	p := skips.Named(s)
+	if e.plan == nil && (p != nil || v.Held) {
+		e.plan = d.planOf(s.Record)
+	}
+	if p != nil {
 		v.Poison = diagnosis.Advised(v.ID, e.plan, p, false)
 	}
-	v.Held = d.lineages.table.Held(s)
-	if v.Poison != nil && (v.Held || d.lineages.table.Of(v.ID).GetJobId() != v.ID) {
+	v.Outdated = d.lineages.table.Outdated(s) || v.Held && d.manager.outdated(e.plan)
+	if v.Poison != nil && (v.Held || v.Outdated || d.lineages.table.Of(v.ID).GetJobId() != v.ID) {
 		v.Poison.Advice = nil // no command continues this job
 	}
 	return v
@@ -205,6 +216,9 @@ func (m *JobManager) awaitCleanUp(ctx context.Context, id job.ID) (*ha.JobState,
 		case <-f.master.HasResult():
 		case <-f.master.Done():
 		default:
+			if f.master.Outdated() { // it is about to end
+				break
+			}
 			return nil, api.NewError(api.ErrConflict, "JOB_RUNS",
 				fmt.Sprintf("job %s has not ended, so it can't be started again", id),
 				advice.StopFirst(string(id), f.master.Settings().SavepointDir).String())

@@ -48,7 +48,7 @@ type jobEntry struct {
 	cause   error             // broken: why the JobMaster could not be started
 	view    *api.Job          // ended: the final REST view, if the job ended under this leader
 	expired bool              // ended: hidden from job lists, but its metadata is still needed
-	// plan caches the plan of an ended job that has named a poison record. A large one is in the store.
+	// plan caches the plan of an ended job that is held or has named a poison record. A large one is in the store.
 	plan *metapb.Plan
 }
 

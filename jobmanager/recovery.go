@@ -179,7 +179,7 @@ func (v *recoverer) submit(ctx context.Context, p continuation, notices []string
 		Request: &lineage.Request{Recovery: &v.request, After: after},
 	})
 	if v.dryRun && submitted.Existing { // the recovery would replace that job
-		submitted.Warnings = v.request.Warnings(p.Plan, v.drill)
+		submitted.Warnings = v.request.Warnings(v.drill)
 	}
 	if v.dryRun || !submitted.Existing {
 		submitted.Notices = append(submitted.Notices, notices...)
@@ -215,7 +215,8 @@ func (v *recoverer) fromCluster(ctx context.Context) (_ api.Submitted, err error
 	}
 	defer p.release()
 	notice := fmt.Sprintf("job %s of this cluster has newer state than the replica, and is continued", old.JobId)
-	return v.submit(ctx, p, []string{notice})
+	submitted, err := v.submit(ctx, p, []string{notice})
+	return submitted, withRebuild(err, v.newest, false)
 }
 
 // hadArgs reports whether the lineage's newest job on this cluster has the arguments.

@@ -48,6 +48,9 @@ func (v *recoverer) submission(ctx context.Context, program *weirpb.MakePlan) (s
 	if err == nil {
 		err = s.DecodePlan(plan)
 	}
+	if err == nil { // before the program checks the sinks' targets
+		err = v.m.submissions.CheckVersion(s.Plan)
+	}
 	if err != nil {
 		return s, nil, err
 	}

@@ -19,7 +19,6 @@ import (
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/base/loop"
 	"github.com/weirstream/weir/proto/metapb"
-	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
@@ -138,8 +137,6 @@ func inPair(t *testing.T, test func(t *testing.T, p *pair)) {
 		defer p.second.stopManager()
 		p.tm = network.joinReporting("tm1")
 		defer p.tm.leave()
-		p.tm.set(func() { p.tm.editHello = func(h *weirpb.RegisterTaskManager) { h.Probes = true } })
-		p.tm.reconnect()
 		p.first.mustSubmit("execution.checkpointing.interval=10 s")
 		p.first.checkpoints(1)
 		test(t, p)

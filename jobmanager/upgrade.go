@@ -35,8 +35,7 @@ type upgrader struct {
 
 	superseded atomic.Bool // see lineage.Jobs; the dispatcher sets it
 
-	preloaded uint64 // id of the old job's checkpoint that the standby job has loaded
-	release   func() // lets the old job delete that checkpoint, or release the slots that it holds for the new job
+	release func() // lets the old job delete the checkpoint that the standby has loaded, or release the slots that it holds for the new job
 }
 
 const (
@@ -152,6 +151,10 @@ func (g *upgrader) observe(ctx context.Context) error {
 	}
 	g.jobs = lineage.Jobs{Old: old.JobState, New: next.JobState, OldRuns: old.Running, NewRuns: next.Running}
 	g.jobs.Superseded = g.superseded.Load()
+	if g.u.Phase == metapb.Upgrade_PHASE_ROLLBACK {
+		plan, _ := g.d.manager.submissions.LoadPlan(old.Record) // the start of the old program reports an error
+		g.jobs.OldOutdated = g.d.manager.outdated(plan)
+	}
 	return nil
 }
 
@@ -177,7 +180,7 @@ func (g *upgrader) do(ctx context.Context, a lineage.Action) (r lineage.Result) 
 		r.Notes, r.Err = g.check(ctx, a.Record, a.Aligned)
 		r.OriginLost = a.Origin != "" && !isWhole(ctx, a.Origin)
 	case lineage.Preload:
-		r.Cold, r.Err = g.preload(ctx, a)
+		r.Err = g.preload(ctx, a)
 	case lineage.Fetch:
 		r.Err = g.fetch(ctx, a)
 	case lineage.Promote:
@@ -338,20 +341,16 @@ func (g *upgrader) check(ctx context.Context, next *metapb.JobRecord, aligned bo
 	return append(v.EarlyNotes(), checked), nil
 }
 
-// preload makes the standby job of a blue/green upgrade load the old job's newest checkpoint. It
+// preload makes the standby job of a blue/green upgrade load a fresh checkpoint of the old job. It
 // returns early when either job ends.
-func (g *upgrader) preload(ctx context.Context, a lineage.Action) (cold bool, _ error) {
+func (g *upgrader) preload(ctx context.Context, a lineage.Action) error {
 	old, err := g.master(ctx, g.u.OldJob)
 	if err != nil {
-		return false, err
+		return err
 	}
 	standby, err := g.master(ctx, a.Job)
 	if err != nil {
-		return false, err
-	}
-	if p := g.jobs.Old.Pointers; !a.Checkpoint && (len(p) == 0 || p[len(p)-1].CheckpointId == g.preloaded) {
-		g.await(ctx, upgradePoll)
-		return false, nil
+		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -366,28 +365,24 @@ func (g *upgrader) preload(ctx context.Context, a lineage.Action) (cold bool, _ 
 		case <-ctx.Done():
 		}
 	}()
-	if a.Checkpoint {
-		if err := g.checkpoint(ctx, old); err != nil {
-			return false, err
-		}
+	if err := g.checkpoint(ctx, old); err != nil {
+		return err
 	}
 	last, unpin, err := g.d.pinLatestState(ctx, old.ID())
 	if err != nil {
-		return false, err
+		return err
 	}
 	previous := g.release
 	defer previous()
 	if g.release = unpin; last.Result != nil || len(last.Pointers) == 0 {
-		return false, jobcore.ErrNoCheckpoint
+		return jobcore.ErrNoCheckpoint
 	}
-	warm, err := standby.Preload(ctx, last.Pointers[0].Path)
-	if err == nil {
-		g.preloaded = last.Pointers[0].CheckpointId
-	} else if ctx.Err() == nil && !errors.Is(err, ErrEnded) && !errors.Is(err, jobmaster.ErrStopped) {
+	err = standby.Preload(ctx, last.Pointers[0].Path)
+	if err != nil && ctx.Err() == nil && !errors.Is(err, ErrEnded) && !errors.Is(err, jobmaster.ErrStopped) {
 		g.d.readFailed(err)
 		err = api.NewError(api.ErrConflict, lineage.NotLoaded, err.Error())
 	}
-	return !warm, err
+	return err
 }
 
 // fetch has the old job fetch its state to the hosts on which the new job is going to run, and tells the

@@ -31,7 +31,6 @@ func (w *world) upgradable(settings ...string) *scriptedTM {
 	tm.set(func() {
 		tm.plans = func(q *weirpb.MakePlan) (*weirpb.ProgramPlan, error) {
 			plan := testPlan()
-			plan.Preloads = true
 			if plan.Args, plan.Params = q.Args, q.Params; slices.Contains(q.Args, "rename") {
 				plan.Operators[1].Uid = "sink"
 			}

@@ -14,17 +14,14 @@ import (
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
-// TestJobOfAnotherVersion checks that a program built with a newer version of Weir is
-// refused before anything is persisted. A program that reports no version is accepted.
+// TestJobOfAnotherVersion checks that a program that is too new or too old is refused before anything
+// is persisted. A program that reports no version is accepted.
 func TestJobOfAnotherVersion(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		w.manager.submissions.Version = "0.4.1-dev"
-		for i, c := range []struct {
-			version string
-			refused bool
-		}{
-			{"0.5.0", true}, {"0.3.9", false}, {"0.2.0", false}, {"0.1.9", false}, {"1.4.1", true}, {"0.4.0", false},
-			{"0.4.2-dev", false}, {"", false},
+		w.manager.submissions.Version = "0.6.1-dev"
+		for i, c := range []struct{ version, refusal string }{
+			{"0.7.0", "VERSION_MISMATCH"}, {"1.6.1", "VERSION_MISMATCH"}, {"0.4.9", "PROGRAM_TOO_OLD"}, {"0.1.0-dev", "PROGRAM_TOO_OLD"},
+			{"0.5.0", ""}, {"0.6.0", ""}, {"0.6.2-dev", ""}, {"", ""},
 		} {
 			plan := testPlan()
 			plan.WeirVersion = c.version
@@ -32,12 +29,10 @@ func TestJobOfAnotherVersion(t *testing.T) {
 			_, _, err := w.manager.Submit(t.Context(), Submission{
 				ID: id, Plan: plan, Settings: map[string]string{"parallelism.default": "1"},
 			})
-			var e *api.Error
-			if refused := errors.As(err, &e) && e.Code == "VERSION_MISMATCH" &&
-				errors.Is(err, api.ErrIncompatible); refused != c.refused || err != nil && !refused {
+			if (err == nil) != (c.refusal == "") || err != nil && (code(err) != c.refusal || !errors.Is(err, api.ErrIncompatible)) {
 				t.Errorf("version %q: %v", c.version, err)
 			}
-			if _, err := w.manager.API().Job(t.Context(), id); (err != nil) != c.refused {
+			if _, err := w.manager.API().Job(t.Context(), id); (err != nil) != (c.refusal != "") {
 				t.Errorf("version %q: lookup: %v", c.version, err)
 			}
 		}
@@ -52,21 +47,21 @@ func (w *world) restartAs(version string) {
 }
 
 // TestJobOfNewerVersion checks that after a downgrade, a job that is too new is left untouched
-// until a newer JobManager leads again, however much newer it is.
+// until a newer JobManager leads again.
 func TestJobOfNewerVersion(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		w.restartAs("0.4.0")
+		w.restartAs("0.7.0")
 		plan := testPlan()
-		plan.WeirVersion = "0.4.0"
+		plan.WeirVersion = "0.7.0"
 		if _, _, err := w.manager.Submit(t.Context(), Submission{ID: testJob, Plan: plan}); err != nil {
 			t.Fatal(err)
 		}
-		w.restartAs("0.3.0")
+		w.restartAs("0.6.0")
 		if _, err := w.manager.API().Job(t.Context(), testJob); code(err) != "JOB_UNREADABLE" ||
-			!strings.Contains(err.Error(), "0.4.0 is too new") {
+			!strings.Contains(err.Error(), "0.7.0 is too new") {
 			t.Errorf("under the older JobManager: %v", err)
 		}
-		w.restartAs("2.9.0")
+		w.restartAs("0.8.0")
 		w.join("tm1")
 		w.checkpoints(1)
 	})

@@ -431,7 +431,6 @@ func (tm *scriptedTM) session(ctx context.Context) {
 	}
 	hello := &weirpb.RegisterTaskManager{
 		ProtocolVersion: weirpb.ProtocolVersion, TaskmanagerId: tm.id, Host: "h", Slots: 1, ClusterId: "weir",
-		Answers: true,
 	}
 	var sending sync.Mutex
 	say := func(m *weirpb.FromTaskManager) {
@@ -485,7 +484,7 @@ func (tm *scriptedTM) session(ctx context.Context) {
 		if q := m.GetAsk(); q.GetProbeStore() != nil {
 			go inspect.Reply(ctx, client, q.Id, func(context.Context, io.Writer) error { return nil })
 		}
-		if q := m.GetAsk(); q != nil && plans != nil {
+		if q := m.GetAsk(); q.GetMakePlan() != nil && plans != nil {
 			go inspect.Reply(ctx, client, q.Id, func(_ context.Context, w io.Writer) error {
 				made, err := plans(q.GetMakePlan())
 				if err != nil {

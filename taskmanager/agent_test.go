@@ -42,7 +42,7 @@ type jobManager struct {
 	requests atomic.Uint64 // refused requests in the last heartbeat
 	problem  atomic.Value  // string: the problem in the last heartbeat
 	frozen   atomic.Bool   // accept streams, but never respond
-	// drain is the response to heartbeats that ask for one; nil acts like an older release.
+	// drain is the response to heartbeats that ask for one.
 	drain    atomic.Pointer[weirpb.DrainStatus]
 	stopping atomic.Bool // as in the last heartbeat
 
@@ -77,7 +77,7 @@ func (j *jobManager) Connect(s grpc.BidiStreamingServer[weirpb.FromTaskManager, 
 	if err := s.Send(&weirpb.ToTaskManager{LeaderEpoch: lead.epoch, Message: &weirpb.ToTaskManager_Registered{
 		Registered: &weirpb.Registered{
 			ClusterIncarnation: lead.cluster, HeartbeatIntervalMs: uint32(j.beat.Milliseconds()),
-			HeartbeatTimeoutMs: uint32(3 * j.beat.Milliseconds()), SendsDrainStatus: j.drain.Load() != nil,
+			HeartbeatTimeoutMs: uint32(3 * j.beat.Milliseconds()),
 		}}}); err != nil {
 		return err
 	}
@@ -214,8 +214,6 @@ type world struct {
 	drain     time.Duration // Config.DrainTimeout
 	cgroup    string        // Config.Cgroup
 	signal    func()        // cancels the context of Run
-	responds  bool          // the workers support weirpb.Ask
-	pings     bool          // the workers announce that they answer pings
 	relock    func() error  // Config.Relock
 	dir       string        // Config.Data
 }
@@ -240,7 +238,7 @@ func inWorld(t *testing.T, setup func(*world), test func(*world)) {
 		tm, err := New(Config{
 			ID: "tm", JobManagers: []string{"jm"}, Data: dir, Launcher: w.launch, Slots: 2, Memory: 1000,
 			AgentListener: w.agent, Isolation: w.isolation, RegistrationTimeout: w.timeout, DrainTimeout: w.drain,
-			Cgroup: w.cgroup, Relock: w.relock,
+			Cgroup: w.cgroup, Relock: w.relock, Version: "0.6.0",
 			Dial: func(ctx context.Context, _ string) (net.Conn, error) { return rpc.DialContext(ctx) },
 		})
 		if err != nil {
@@ -301,6 +299,9 @@ func (w *world) subtasks(c *weirpb.ToSubtasks) {
 func (w *world) exited(id uint64, want string, userError bool) *weirpb.WorkerExited {
 	w.t.Helper()
 	m := <-w.stream.from
+	for m.GetFromSubtasks().GetPaused() != nil { // the worker answers no pings
+		m = <-w.stream.from
+	}
 	e := m.GetWorkerExited()
 	if e == nil || e.WorkerId != id || !strings.Contains(e.Reason, want) || e.UserError != userError {
 		w.t.Errorf("the agent sent %v, want the end of worker %d: %q, user error %v", m, id, want, userError)
@@ -360,8 +361,8 @@ func (w *world) ready(id uint64) (*proc, attachment) {
 		w.t.Fatalf("attach: %v, %v; want half of the memory", m, err)
 	}
 	a.say(w.t, &weirpb.FromWorker{Message: &weirpb.FromWorker_Attach{Attach: &weirpb.AttachWorker{
-		JobId: jobA, WorkerId: id, PlanSha256: []byte("plan"), DataAddress: "d", Pid: 7, Version: "0.1.0",
-		ProtocolVersion: weirpb.ProtocolVersion, Answers: w.responds, Pings: w.pings}}})
+		JobId: jobA, WorkerId: id, PlanSha256: []byte("plan"), DataAddress: "d", Pid: 7,
+		ProtocolVersion: weirpb.ProtocolVersion}}})
 	if m := (<-w.stream.from).GetWorkerStarted(); m.GetWorkerId() != id || m.GetDataAddress() != "d" ||
 		m.GetProtocolVersion() != weirpb.ProtocolVersion {
 		w.t.Fatalf("started: %v", m)
@@ -451,9 +452,9 @@ func TestAttachRefused(t *testing.T) {
 		<-p.killed
 		w.ended(p, 1, "", false)
 		p = <-w.launch.procs
-		refused("control protocol 9 is too new", &weirpb.AttachWorker{ProtocolVersion: 9, JobId: jobA, WorkerId: 2})
+		refused("weir 0.4.0 is too old", &weirpb.AttachWorker{Version: "0.4.0", JobId: jobA, WorkerId: 2})
 		<-p.killed
-		w.ended(p, 2, "control protocol 9 is too new", true)
+		w.ended(p, 2, "weir 0.4.0 is too old", true)
 	})
 }
 
@@ -478,28 +479,21 @@ func TestRefused(t *testing.T) {
 // TestTooNew checks that the agent keeps its workers while an older leader refuses it, and reports
 // them to the next leader.
 func TestTooNew(t *testing.T) {
-	for _, refusal := range []*weirpb.RegistrationRefused{
-		{Reason: "weir 0.3.0 is too new for weir 0.2.0"},
-		{
-			Reason: "the TaskManager (0.3.0) speaks control protocol 3, this JobManager (0.1.0-dev) speaks 2; " +
-				"run matching versions of weir", Final: true,
-		},
-	} {
-		inWorld(t, nil, func(w *world) {
-			p, _ := w.ready(1)
-			w.jm.forNow.Store(refusal)
-			close(w.stream.to)
-			<-time.After(10 * time.Second) // virtual time
-			w.idle(p)
-			w.jm.forNow.Store(nil)
-			w.stream = <-w.jm.streams
-			if all := w.stream.hello.Workers; len(all) != 1 || !all[0].Ready ||
-				all[0].ProtocolVersion != weirpb.ProtocolVersion {
-				t.Errorf("after %v it registers with %v", refusal, all)
-			}
-			w.ended(p, 1, "", false)
-		})
-	}
+	refusal := &weirpb.RegistrationRefused{Reason: "weir 0.7.0 is too new for weir 0.6.0"}
+	inWorld(t, nil, func(w *world) {
+		p, _ := w.ready(1)
+		w.jm.forNow.Store(refusal)
+		close(w.stream.to)
+		<-time.After(10 * time.Second) // virtual time
+		w.idle(p)
+		w.jm.forNow.Store(nil)
+		w.stream = <-w.jm.streams
+		if all := w.stream.hello.Workers; len(all) != 1 || !all[0].Ready ||
+			all[0].ProtocolVersion != weirpb.ProtocolVersion {
+			t.Errorf("after %v it registers with %v", refusal, all)
+		}
+		w.ended(p, 1, "", false)
+	})
 }
 
 // TestRefusedLater checks that the workers are stopped if a new leader refuses the agent

@@ -40,16 +40,12 @@ func (t *TaskManager) serveAgent() error {
 		grpc.ConnectionTimeout(attachTimeout),
 		grpc.WaitForHandlers(true), grpc.MaxRecvMsgSize(weirpb.MaxMessage), grpc.MaxSendMsgSize(weirpb.MaxMessage))...)
 	weirpb.RegisterAgentServiceServer(t.agent, &agentService{tm: t})
-	t.acceptWorkers(l)
-	return nil
-}
-
-func (t *TaskManager) acceptWorkers(l net.Listener) {
 	go func() {
 		if err := t.agent.Serve(l); err != nil {
 			t.log.Error("the server for workers has failed; no worker can start here until the TaskManager is restarted", "cause", err)
 		}
 	}()
+	return nil
 }
 
 // listenForPresence opens a TCP port that only accepts and closes connections. When the control
@@ -86,6 +82,7 @@ func (t *TaskManager) presenceAddress() string {
 	return t.presence.Addr().String()
 }
 
+// agentAddress returns the value of weirpb.EnvWorker.
 func (t *TaskManager) agentAddress() string {
 	if t.sockets == nil {
 		return ""
@@ -169,12 +166,12 @@ func (t *TaskManager) attached(
 	switch {
 	case w == nil || w.start.JobId != hello.JobId:
 		return nil, fmt.Errorf("worker %d of job %s is not expected here", hello.WorkerId, hello.JobId)
-	case w.inherits() && by != hello.WorkerId, !w.inherits() && by != 0:
+	case t.inherited != nil && by != hello.WorkerId:
 		return nil, fmt.Errorf("worker %d of job %s has another connection", hello.WorkerId, hello.JobId)
 	case w.phase != workerStarting:
 		return nil, fmt.Errorf("worker %d is %v and cannot attach", hello.WorkerId, w.phase)
 	}
-	if err := weirpb.ServesPeer(t.cfg.Version, hello.Version, hello.ProtocolVersion); err != nil {
+	if err := weirpb.Serves(t.cfg.Version, hello.Version); err != nil {
 		w.userError = true
 		w.kill(fmt.Sprintf("the TaskManager can't run the job's program: %v; build the job with weir %s", err,
 			t.cfg.Version))
@@ -285,18 +282,13 @@ func (w *worker) built(a *weirpb.AttachWorker) {
 			"build must depend on nothing but its arguments and Env.Param", a.PlanDifference))
 		return
 	}
-	w.phase, w.hello = workerReady, a
+	w.phase, w.hello, w.pings = workerReady, a, true
 	w.tm.stalls = 0
-	if w.start.RecordsTls && !a.RecordsTls {
-		w.tm.log.Warn("the job's records travel to other hosts without TLS, "+
-			"because its program was built with an older release of Weir; build it again",
-			"job", w.start.JobId, "release", a.Version)
-	}
 	w.tm.send(&weirpb.FromTaskManager{Message: &weirpb.FromTaskManager_WorkerStarted{
 		WorkerStarted: &weirpb.WorkerStarted{
 			JobId: w.start.JobId, Pid: a.Pid, DataAddress: a.DataAddress, WorkerId: w.start.WorkerId,
 			UnixAddress:     a.UnixAddress,
-			ProtocolVersion: a.ProtocolVersion, Replays: a.Replays,
+			ProtocolVersion: a.ProtocolVersion,
 		},
 	}})
 }

@@ -50,8 +50,8 @@ func (t *TaskManager) checkDisk(cause *weirpb.Cause) {
 	t.tryDisk(testSize)
 }
 
-// diskCause returns the cause that a worker has sent with a failure. There is only the text if the
-// program is of an earlier release, or if its process has ended.
+// diskCause returns the cause that a worker has sent with a failure. There is only the text if its
+// process has ended.
 func (t *TaskManager) diskCause(sent *weirpb.Cause, text string) *weirpb.Cause {
 	if sent != nil {
 		return sent

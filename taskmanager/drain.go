@@ -67,18 +67,15 @@ func (t *TaskManager) pollDrain() {
 	}
 }
 
-// checkDrain ends the drain in the cases in which no weirpb.DrainStatus does. If there is a leader
-// that sends one, the lack of workers is not enough, because a worker may be about to start here.
+// checkDrain ends the drain if there is no leader to send a weirpb.DrainStatus. If there is a
+// leader, the lack of workers is not enough, because a worker may be about to start here.
 func (t *TaskManager) checkDrain() {
-	switch s := t.session; {
-	case t.drain == nil:
-	case len(t.workers) == 0 && (s == nil || !s.sendsDrainStatus):
+	switch {
+	case t.drain == nil, t.session != nil:
+	case len(t.workers) == 0:
 		t.endDrain("")
-	case time.Since(t.drain.possible) < t.drainPatience():
-	case s == nil:
+	case time.Since(t.drain.possible) >= t.drainPatience():
 		t.endDrain("there is no leading JobManager")
-	case !s.sendsDrainStatus:
-		t.endDrain("the leading JobManager is of an older release")
 	}
 }
 

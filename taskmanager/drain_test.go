@@ -36,7 +36,6 @@ func TestDrainEnds(t *testing.T) {
 			<-time.After(20 * time.Second)
 			w.jm.drain.Store(waits)
 		}},
-		{name: "the leader is older", want: timeout / 4},
 		{name: "the JobManagers stop", status: waits, during: (*world).loseLeader, want: timeout / 4},
 		{name: "the JobManagers have long stopped", status: waits, before: func(w *world) {
 			w.loseLeader()
@@ -86,7 +85,6 @@ func TestDrainWithoutWorkers(t *testing.T) {
 	}{
 		{name: "no slots are assigned", status: &weirpb.DrainStatus{Drained: true}, stops: true},
 		{name: "a worker is about to start", status: &weirpb.DrainStatus{}},
-		{name: "the leader is older", stops: true},
 		{name: "there is no leader", status: &weirpb.DrainStatus{}, leaderless: true, stops: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -13,33 +13,15 @@ import (
 )
 
 // A worker inherits its connection to the agent as an open file descriptor, so that no other
-// process of the same user can impersonate the worker or the agent. Older programs dial a unix
-// socket instead, which is created only when the first of them starts here.
+// process of the same user can impersonate the worker or the agent.
 
-// inherits reports whether the worker inherits its connection. In local mode there are no
-// descriptors.
-func (w *worker) inherits() bool { return w.tm.inherited != nil && w.start.Plan.GetInheritsSocket() }
-
-// connect prepares the agent for a worker that is about to start. It returns the worker's end of
-// the connection, or nil if the worker does not inherit one.
+// connect returns the worker's end of a new connection to the agent. In local mode there are no
+// descriptors, and it returns nil.
 func (w *worker) connect() (*os.File, error) {
-	t := w.tm
-	switch {
-	case w.inherits():
-		return t.inherited.connect(w.start.WorkerId)
-	case t.inherited != nil && missing(t.agentAddress()):
-		l, err := net.Listen("unix", t.agentAddress())
-		if err != nil {
-			return nil, fmt.Errorf("listen for workers of older programs: %w", err)
-		}
-		if u := t.cfg.WorkerUser; u != nil {
-			if err := u.own(t.agentAddress()); err != nil {
-				return nil, errors.Join(err, l.Close())
-			}
-		}
-		t.acceptWorkers(l)
+	if w.tm.inherited == nil {
+		return nil, nil
 	}
-	return nil, nil
+	return w.tm.inherited.connect(w.start.WorkerId)
 }
 
 // inherited is a net.Listener that accepts the agent's ends of the connections that workers

@@ -21,8 +21,8 @@ type WorkerSpec struct {
 	JobID    string
 	WorkerID uint64
 	Host     string        // address on which it listens for records
-	Socket   *os.File      // connection to the agent that the worker inherits; if nil, the worker dials Agent
-	Agent    string        // path of the agent's socket for older programs
+	Socket   *os.File      // connection to the agent that the worker inherits; nil in local mode
+	Agent    string        // the value of weirpb.EnvWorker
 	Logs     string        // folder for its output
 	Dir      string        // its own folder
 	Memory   int64         // the worker's share of memory, in bytes

@@ -57,10 +57,10 @@ func (w *worker) watch(p observable) {
 }
 
 // checkAlive pings the worker, and kills it if it has neither answered nor worked for lostTicks.
-// Older programs, and those that are not built yet, answer no pings and may rightly sleep in user
-// code. They are killed only if they can't run.
+// A worker that is still building its program answers no pings, and may rightly sleep in user
+// code. It is killed only if it can't run.
 func (w *worker) checkAlive(p observable, tick time.Duration) {
-	t, pings := w.tm, w.hello.GetPings()
+	t, pings := w.tm, w.pings
 	w.silentTicks++
 	if w.paused() {
 		t.send(&weirpb.FromTaskManager{Message: &weirpb.FromTaskManager_FromSubtasks{FromSubtasks: &weirpb.FromSubtasks{
@@ -97,7 +97,7 @@ func (w *worker) checkAlive(p observable, tick time.Duration) {
 }
 
 // paused reports whether the worker should answer pings and does not.
-func (w *worker) paused() bool { return w.hello.GetPings() && w.silentTicks >= pausedTicks }
+func (w *worker) paused() bool { return w.pings && w.silentTicks >= pausedTicks }
 
 func (w *worker) killUnresponsive(a activity, deadline string) {
 	state := "uses no CPU"

@@ -16,9 +16,7 @@ type observedProc struct{ *proc }
 
 func (p observedProc) activity() activity { return activity(p.does.Load()) }
 
-func observed(pings bool) func(*world) {
-	return func(w *world) { w.launch.observed, w.pings = true, pings }
-}
+func observed(w *world) { w.launch.observed = true }
 
 // killedAfter returns the time until p is killed, or 0 if it survives for 40 s.
 func killedAfter(p *proc) time.Duration {
@@ -46,22 +44,20 @@ func (w *world) pauses() (n int) {
 func TestSilentWorker(t *testing.T) {
 	const lost, unresponsive = 2 * heartbeatTimeout, "has not responded for 10s (twice heartbeat.timeout)"
 	for name, c := range map[string]struct {
-		pings, starting bool
-		does            activity
-		after           time.Duration
-		reason          string
+		starting bool
+		does     activity
+		after    time.Duration
+		reason   string
 	}{
-		"frozen":             {pings: true, does: stopped, after: lost, reason: unresponsive},
-		"deadlocked":         {pings: true, does: sleeping, after: lost, reason: unresponsive},
-		"collecting garbage": {pings: true, does: working},
-		"old and idle":       {does: sleeping},
-		"old and frozen":     {does: blocked, after: lost, reason: unresponsive},
+		"frozen":             {does: stopped, after: lost, reason: unresponsive},
+		"deadlocked":         {does: sleeping, after: lost, reason: unresponsive},
+		"collecting garbage": {does: working},
 		"slow main":          {starting: true, does: sleeping},
 		"frozen in main":     {starting: true, does: stopped, after: lost, reason: unresponsive},
 		"binary hangs":       {starting: true, does: blocked, after: defaultStallTimeout, reason: "no progress for 30s"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, observed(c.pings), func(w *world) {
+			inWorld(t, observed, func(w *world) {
 				var p *proc
 				if c.starting {
 					w.start(1)
@@ -73,7 +69,7 @@ func TestSilentWorker(t *testing.T) {
 				if d := killedAfter(p); d != c.after {
 					w.t.Errorf("killed after %v, want %v", d, c.after)
 				}
-				if n := w.pauses(); (n > 0) != c.pings {
+				if n := w.pauses(); (n > 0) == c.starting {
 					w.t.Errorf("%d pauses are reported", n)
 				}
 				p.ended <- Exit{}
@@ -89,7 +85,7 @@ func TestSilentWorker(t *testing.T) {
 // TestAnsweredPings checks that a worker that does nothing but answer pings lives, also through a
 // pause of the agent.
 func TestAnsweredPings(t *testing.T) {
-	inWorld(t, observed(true), func(w *world) {
+	inWorld(t, observed, func(w *world) {
 		p, a := w.ready(1)
 		for i := range 2 * lostTicks {
 			if m, err := a.Recv(); m.GetHeartbeat() == nil {
@@ -108,7 +104,7 @@ func TestAnsweredPings(t *testing.T) {
 // TestCancelOfFrozenWorker checks that user code is not blamed for a frozen worker, and that its
 // exit is reported although the process does not end.
 func TestCancelOfFrozenWorker(t *testing.T) {
-	inWorld(t, observed(false), func(w *world) {
+	inWorld(t, observed, func(w *world) {
 		p, _ := w.ready(1)
 		p.does.Store(int32(blocked))
 		w.subtasks(&weirpb.ToSubtasks{Command: &weirpb.ToSubtasks_Deploy{Deploy: &weirpb.Deploy{

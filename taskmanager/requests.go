@@ -65,17 +65,10 @@ func (t *TaskManager) forwardToWorker(q *weirpb.Ask) func(context.Context, io.Wr
 		}
 	}
 	return func(ctx context.Context, to io.Writer) error {
-		switch {
-		case at == nil:
+		if at == nil {
 			return &inspect.Error{
 				Kind: "not found", Code: "NO_WORKER",
 				Text: fmt.Sprintf("job %s has no worker on this TaskManager", q.JobId),
-			}
-		case !at.hello.Answers:
-			return &inspect.Error{
-				Kind: "conflict", Code: "PROGRAM_TOO_OLD",
-				Text: fmt.Sprintf("the job's program was built with release %s of Weir, "+
-					"which does not support this request; build it again", at.hello.Version),
 			}
 		}
 		from, err := t.inspections.Ask(ctx, &weirpb.Ask{JobId: q.JobId, Question: q.Question}, func(m *weirpb.Ask) {

@@ -104,33 +104,25 @@ func TestLogRequests(t *testing.T) {
 }
 
 // TestWorkerRequests checks that a request to a frozen worker fails after inspect.ResponseTimeout.
-// A request to a worker of the first release, which supports no requests, must fail immediately.
 func TestWorkerRequests(t *testing.T) {
 	profile := func() *weirpb.Ask {
 		return &weirpb.Ask{
 			JobId: jobA, Question: &weirpb.Ask_Profile{Profile: &weirpb.Profile{Kind: weirpb.Profile_KIND_GOROUTINES}},
 		}
 	}
-	for _, responds := range []bool{false, true} {
-		inWorld(t, func(w *world) { w.responds = responds }, func(w *world) {
-			w.refusedWith(profile(), "NO_WORKER", "has no worker on this TaskManager")
-			p, _ := w.ready(1)
-			begun := time.Now()
-			if responds {
-				w.refusedWith(profile(), "WORKER_SILENT", "process 7 on TaskManager tm (127.0.0.1), does not respond")
-			} else {
-				w.refusedWith(profile(), "PROGRAM_TOO_OLD",
-					"release 0.1.0 of Weir, which does not support this request; build it again")
-			}
-			if took := time.Since(begun); took > inspect.ResponseTimeout { // in virtual time
-				t.Errorf("it took %v", took)
-			}
-			if _, err := w.ask(&weirpb.Ask{Question: &weirpb.Ask_MakePlan{}}); err == nil {
-				t.Error("an unsupported request has succeeded")
-			}
-			w.stop(1, 0)
-			<-p.killed
-			w.ended(p, 1, "because", false)
-		})
-	}
+	inWorld(t, nil, func(w *world) {
+		w.refusedWith(profile(), "NO_WORKER", "has no worker on this TaskManager")
+		p, _ := w.ready(1)
+		begun := time.Now()
+		w.refusedWith(profile(), "WORKER_SILENT", "process 7 on TaskManager tm (127.0.0.1), does not respond")
+		if took := time.Since(begun); took > inspect.ResponseTimeout { // in virtual time
+			t.Errorf("it took %v", took)
+		}
+		if _, err := w.ask(&weirpb.Ask{Question: &weirpb.Ask_MakePlan{}}); err == nil {
+			t.Error("an unsupported request has succeeded")
+		}
+		w.stop(1, 0)
+		<-p.killed
+		w.ended(p, 1, "because", false)
+	})
 }

@@ -28,12 +28,11 @@ type session struct {
 	cancel context.CancelCauseFunc
 
 	// The fields below are set during the registration.
-	address          string
-	epoch            uint64
-	cluster          string        // incarnation of the JobManager's cluster; epochs are comparable only within one
-	heartbeat        time.Duration // heartbeat.interval, for both sides
-	timeout          time.Duration // heartbeat.timeout, for both sides
-	sendsDrainStatus bool
+	address   string
+	epoch     uint64
+	cluster   string        // incarnation of the JobManager's cluster; epochs are comparable only within one
+	heartbeat time.Duration // heartbeat.interval, for both sides
+	timeout   time.Duration // heartbeat.timeout, for both sides
 }
 
 // Bounds of the backoff after all JobManagers have been tried. The first pause is short, because a
@@ -224,7 +223,7 @@ func (t *TaskManager) register(
 		return fmt.Errorf("register with JobManager %s: %w", s.address, cmp.Or(context.Cause(ctx), err))
 	}
 	if r := first.GetRefused(); r != nil {
-		if r.Final && !strings.HasSuffix(r.Reason, tooNewForFirstRelease) {
+		if r.Final {
 			return fmt.Errorf("%w %s: %s", ErrRefused, s.address, r.Reason)
 		}
 		return fmt.Errorf("JobManager %s refuses this TaskManager: %s", s.address, r.Reason)
@@ -233,16 +232,11 @@ func (t *TaskManager) register(
 	if r == nil {
 		return fmt.Errorf("JobManager %s responds to the registration with %T", s.address, first.Message)
 	}
-	s.epoch, s.cluster, s.sendsDrainStatus = first.LeaderEpoch, r.ClusterIncarnation, r.SendsDrainStatus
+	s.epoch, s.cluster = first.LeaderEpoch, r.ClusterIncarnation
 	s.heartbeat = cmp.Or(time.Duration(r.HeartbeatIntervalMs)*time.Millisecond, heartbeatInterval)
 	s.timeout = cmp.Or(time.Duration(r.HeartbeatTimeoutMs)*time.Millisecond, heartbeatTimeout)
 	return nil
 }
-
-// tooNewForFirstRelease is the suffix of the reason with which a JobManager of the first release
-// refuses a newer protocol. That JobManager declares the refusal final, but upgrading the
-// JobManagers resolves it, so the TaskManager keeps its workers and retries.
-const tooNewForFirstRelease = "; run matching versions of weir"
 
 // ErrRefused means that the leader refuses this TaskManager permanently, for example because the
 // TaskManager belongs to another cluster.

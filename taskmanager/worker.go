@@ -74,6 +74,7 @@ type worker struct {
 	attachTimer *loop.Timer // nil before the launch. It would keep an ended worker in memory
 
 	silentTicks  int  // ticks since its last message; see checkAlive
+	pings        bool // it has built its program, and so answers pings
 	idleTicks    int  // those of them that count against it
 	unresponsive bool // as in WorkerExited
 	stalled      bool // as in WorkerExited
@@ -468,9 +469,9 @@ func (t *TaskManager) inventory() *weirpb.RegisterTaskManager {
 	r := &weirpb.RegisterTaskManager{
 		ProtocolVersion: weirpb.ProtocolVersion, Version: t.cfg.Version, TaskmanagerId: t.cfg.ID, Host: t.cfg.Host,
 		Slots: uint32(t.cfg.Slots), Pid: uint32(os.Getpid()), ClusterId: t.cfg.ClusterID, MemoryBytes: uint64(t.memory),
-		Machine: host.ID(), Node: t.cfg.Node, Probes: t.cfg.ProbeStore != nil,
+		Machine: host.ID(), Node: t.cfg.Node,
 		Local: !t.cfg.Launcher.NeedsBinary(), Exited: slices.Clone(t.exited),
-		PresenceAddress: t.presenceAddress(), Answers: true, Cpus: uint32(runtime.NumCPU()),
+		PresenceAddress: t.presenceAddress(), Cpus: uint32(runtime.NumCPU()),
 		HostMemoryBytes: uint64(config.SystemMemory()), MetricsAddress: t.cfg.MetricsAddress, Stopping: t.leaving(),
 		DrainTimeoutMs: t.drainTimeoutMS(),
 	}
@@ -485,7 +486,7 @@ func (t *TaskManager) inventory() *weirpb.RegisterTaskManager {
 		if w.hello != nil {
 			running.Pid, running.DataAddress, running.UnixAddress = w.hello.Pid, w.hello.DataAddress,
 				w.hello.UnixAddress
-			running.ProtocolVersion, running.Replays = w.hello.ProtocolVersion, w.hello.Replays
+			running.ProtocolVersion = w.hello.ProtocolVersion
 		}
 		running.Subtasks = slices.AppendSeq(running.Subtasks, maps.Values(w.statuses))
 		running.Ended = slices.AppendSeq(running.Ended, maps.Values(w.inputEnded))

@@ -37,7 +37,6 @@ type UncoveredHost struct {
 	Host string `json:"host"`
 	// Reason is one of these:
 	//
-	//	older-program  the job's program is of a release that can't keep copies
 	//	no-host        no other host can keep a copy
 	//	no-disk        the copy does not fit on the disk of its host
 	//	no-free-slot   the host of the copy has no slot for the subtasks

@@ -267,7 +267,7 @@ func (v *Vertex) load(now time.Time, ended bool) OperatorLoad {
 			l.Watermark, l.HeldBy, l.behind = at, m.HeldBy, subtaskName(v.UID, s.Index)
 		}
 	}
-	l.LateRecords = max(l.LateRecords, v.LateRecords) // older JobManagers don't set v.LateRecords
+	l.LateRecords = max(l.LateRecords, v.LateRecords)
 	if reported > 0 {
 		l.Busy, l.Backpressured = l.Busy/float64(reported), l.Backpressured/float64(reported)
 	}

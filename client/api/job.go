@@ -55,6 +55,9 @@ type Job struct {
 	// Held is set if the job has ended because the cluster's storage folder was copied or moved, and
 	// has not been started again.
 	Held bool `json:"held,omitempty"`
+	// Outdated is set if the job has ended or is held, and waits for a rebuilt program because its own is
+	// too old for the cluster.
+	Outdated bool `json:"outdated,omitempty"`
 
 	// Follows is set if the job is the new one of a blue/green upgrade.
 	Follows *Follows `json:"follows,omitempty"`

@@ -54,12 +54,6 @@ type StartRequest struct {
 	Upload string `json:"upload,omitempty"`
 	// Args are the program's arguments. If they are nil, the arguments of the old job are kept.
 	Args []string `json:"args,omitzero"`
-	// Follow starts the new job of a blue/green upgrade from the newest checkpoint of a running
-	// job. The new job publishes nothing until the old job is stopped with a trigger id that begins
-	// with UpgradeTrigger.
-	//
-	// Deprecated: Use UpgradeRequest.BlueGreen, with which the cluster also stops the old job.
-	Follow bool `json:"follow,omitempty"`
 	// Recovery is set if the old job is described by files in a replica, and need not be known to the
 	// cluster. Upload and Restore.Path are then required.
 	Recovery *RecoveryRequest `json:"recovery,omitempty"`

@@ -27,7 +27,6 @@ const (
 	KindDeploying    = "deploying"
 	KindInitializing = "initializing"
 	KindCanceling    = "canceling"
-	KindBusy         = "busy"   // it finishes no record, and its program does not name the call
 	KindOutput       = "output" // it can't pass on records, although no subtask is busy
 	KindAck          = "ack"    // a checkpoint waits for it, although its pipeline is not busy
 )
@@ -111,9 +110,6 @@ func (w *Wait) explain() (what, hint string) {
 		return "The job has been waiting for the start of " + subtask, "It restores its state and opens its operators."
 	case KindCanceling:
 		return "The job has been waiting for the cancellation of " + subtask, "Its worker is killed if it does not end."
-	case KindBusy:
-		return fmt.Sprintf("Subtask %s has been busy without finishing a batch of records", subtask),
-			"An operator of its chain is probably inside one long call."
 	case KindOutput:
 		return fmt.Sprintf("Subtask %s has been waiting to pass on its records", subtask),
 			"No subtask behind it is busy: look at the network between the hosts, and at asynchronous calls."

@@ -24,7 +24,9 @@ func (c *cli) cancelCommand() *cobra.Command {
 execution.checkpointing.externalized-checkpoint-retention is DELETE_ON_CANCELLATION.
 
 With -s, take a savepoint first; if it fails, the job continues. Results that sinks have not published yet
-are dropped: prefer weir stop.`,
+are dropped: prefer weir stop.
+
+A job that waits for a rebuilt program, because its own is too old for the cluster, then no longer does.`,
 		Args: cobra.ArbitraryArgs, ValidArgsFunction: c.completeJobs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("withSavepoint") {

@@ -5,12 +5,18 @@ import (
 	"github.com/weirstream/weir/internal/base/advice"
 )
 
-// locationRows returns table rows that say whether a job is held, which other folders it needs, and
+// locationRows returns table rows that say whether a job is held or outdated, which other folders it needs, and
 // where the values are that its start has dropped.
 func locationRows(j *api.Job) (rows [][]string) {
-	if j.Held {
-		rows = append(rows, []string{"held", "the cluster's storage folder was copied, moved or given another high-availability.location, " +
-			"and another cluster may publish the same results; " + advice.ReleaseHeld(j.ID).String()})
+	const held = "the cluster's storage folder was copied, moved or given another high-availability.location, " +
+		"and another cluster may publish the same results"
+	if j.Held && j.Outdated {
+		rows = append(rows, []string{"held", held})
+	} else if j.Held {
+		rows = append(rows, []string{"held", held + "; " + advice.ReleaseHeld(j.ID).String()})
+	}
+	if j.Outdated {
+		rows = append(rows, []string{"outdated", outdatedLine(j)})
 	}
 	for _, folder := range j.Needs {
 		rows = append(rows, []string{"needs", folder + ", outside its checkpoint folder"})
@@ -25,4 +31,9 @@ func locationRows(j *api.Job) (rows [][]string) {
 		}
 	}
 	return rows
+}
+
+// outdatedLine says why an outdated job does not run, and ends with the command that continues it.
+func outdatedLine(j *api.Job) string {
+	return "its program is too old for this cluster, and its state is kept; " + advice.ContinueRebuilt(j.ID, j.Held).String()
 }

@@ -89,6 +89,9 @@ func (c *cli) printJobs(jobs []*api.Job, include func(*api.Job) bool) error {
 		if j.Held {
 			c.say(describe.For(fmt.Sprintf("job %q is held, because the storage folder has another location", j.Name)).String())
 		}
+		if j.Outdated {
+			c.say(fmt.Sprintf("job %q does not run: %s", j.Name, outdatedLine(j)))
+		}
 		if j.Integrity != nil && j.Integrity.Alert != "" {
 			c.say(describe.For(fmt.Sprintf("ALERT: the checkpoint of job %q is damaged; do not cancel it", j.Name)).String())
 		}

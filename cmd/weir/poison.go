@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/weirstream/weir/client"
@@ -59,9 +58,6 @@ func addPoisonData(ctx context.Context, cl *client.Client, j *api.Job) (denied b
 func searchLine(ctx context.Context, cl *client.Client, j *api.Job) string {
 	if j.Poison != nil || j.State != api.StateFailed || j.LastFailure == nil || j.LastFailure.Task == "" {
 		return ""
-	}
-	if strings.HasPrefix(j.WeirVersion, "0.1.") {
-		return fmt.Sprintf("that needs a program that is built again with this release; %v", advice.ReplaceFailing(j.ID))
 	}
 	_, err := cl.Poison(ctx, j.ID)
 	e, ok := errors.AsType[*api.Error](err)

@@ -28,6 +28,8 @@ type recoverFlags struct {
 	drill, dryRun bool
 	literalStars  bool
 	snapshot      string // of -s
+	program       string // of --program
+	upload        string // the id of that program on the cluster
 	names         []string
 	args          []string // nil keeps the job's arguments
 }
@@ -41,8 +43,6 @@ type recovered struct {
 	Existing bool     `json:"existing,omitempty"`
 	Warnings []string `json:"warnings,omitempty"` // of the start
 
-	// withheld is set if a JobManager of an earlier release can't be asked without passwords or variables.
-	withheld bool
 	// announced has the warnings that were printed before a drill was started.
 	announced []string
 }
@@ -66,7 +66,8 @@ continues from its state unless you name the job, and a later --start is not aff
 write to production is named first; with --dry-run the drill then does not start.
 
 Variables that a program reads with Env.Param must be set for this command. Arguments after -- replace
-those of the one lineage that is named.`,
+those of the one lineage that is named, and --program replaces its program, which may be too old for the
+cluster.`,
 		Example: "  weir recover s3://standby/weir\n  weir recover --start s3://standby/weir\n" +
 			"  weir recover --drill /replica/weir orders -- --output /drill/orders",
 		Args: cobra.ArbitraryArgs,
@@ -86,6 +87,7 @@ those of the one lineage that is named.`,
 	cmd.Flags().BoolVar(&f.again, "again", false, "with --start: start from the replica even if the lineage has other state on this cluster")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "print the warnings of --start, and start nothing")
 	cmd.Flags().StringVarP(&f.snapshot, "fromSavepoint", "s", "", "use the named lineage's snapshot at `PATH` instead of its newest one")
+	cmd.Flags().StringVar(&f.program, "program", "", "start the named lineage with the program `PKG|BINARY` instead of that in the replica")
 	cmd.Flags().BoolVar(&f.drill, "drill", false, "start the lineages as a drill, apart from their lineages and installed names")
 	cmd.Flags().BoolVar(&f.literalStars, "literal-stars", false, "pass *** to the program even where it stands in place of a password")
 	return cmd
@@ -94,12 +96,14 @@ those of the one lineage that is named.`,
 // check rejects conflicting flags.
 func (f recoverFlags) check() error {
 	switch {
-	case !f.start && (f.again || f.args != nil || len(f.settings) > 0):
-		return usage("--again, -D, -p and arguments of the program need --start")
+	case !f.start && (f.again || f.args != nil || f.program != "" || len(f.settings) > 0):
+		return usage("--again, --program, -D, -p and arguments of the program need --start")
 	case f.drill && f.settings[config.Name.Key] != "":
 		return usage("a drill is called " + job.DrillPrefix + "NAME, so -D " + config.Name.Key + " does not apply")
 	case f.args != nil && len(f.names) != 1:
 		return usage("arguments after -- are for one program: name its lineage after PATH")
+	case f.program != "" && len(f.names) != 1:
+		return usage("--program is for one lineage: name it after PATH")
 	case f.snapshot != "" && len(f.names) != 1:
 		return usage("-s is for one lineage: name it after PATH")
 	}
@@ -125,6 +129,9 @@ func (f recoverFlags) flags() []string {
 	}
 	if f.snapshot != "" {
 		flags = append(flags, "-s", f.snapshot)
+	}
+	if f.program != "" {
+		flags = append(flags, "--program", f.program)
 	}
 	for _, key := range slices.Sorted(maps.Keys(f.settings)) {
 		flags = append(flags, "-D", key+"="+f.settings[key])

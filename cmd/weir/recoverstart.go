@@ -15,7 +15,6 @@ import (
 	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/internal/cluster/job"
-	"github.com/weirstream/weir/internal/cluster/oldtext"
 	"github.com/weirstream/weir/internal/snapshot/recovery"
 	"github.com/weirstream/weir/jobmanager/lineage"
 )
@@ -31,6 +30,12 @@ func (c *cli) startRecovered(ctx context.Context, root string, all []recovered, 
 	known, err := cl.Lineages(ctx)
 	if err != nil {
 		return err
+	}
+	if f.program != "" {
+		if f.upload, err = c.sendTarget(ctx, cl, f.program); err != nil {
+			return err
+		}
+		defer c.deleteProgram(ctx, cl, f.upload)
 	}
 	code := exitOK
 	var failures, unknown, continued int
@@ -78,12 +83,12 @@ func (c *cli) continueLineage(
 	if err := f.checkUnmasked(r.Lineage); err != nil {
 		return err
 	}
+	if f.program != "" && r.Problem == recovery.ProgramMissing {
+		r.Problem = ""
+	}
 	refusal := r.refusal(root, f)
 	if refusal == nil {
-		refusal = c.startLineage(ctx, cl, root, r, f)
-		if !r.withheld {
-			return refusal
-		}
+		return c.startLineage(ctx, cl, root, r, f)
 	}
 	i := slices.IndexFunc(known, func(l api.Lineage) bool { return l.ID == r.ID || slices.Contains(l.Jobs, r.Job) })
 	if i < 0 || f.drill || f.dryRun && f.again {
@@ -94,7 +99,7 @@ func (c *cli) continueLineage(
 		return err
 	case j.Held && r.Snapshot != "" && r.Problem != "" && slices.Contains(known[i].Jobs, r.SnapshotJob): // the cluster has the program
 		submitted, err := f.send(ctx, cl, j.ID, api.StartRequest{
-			ID: lineage.DerivedID(j.ID, "recover"), Args: f.args, Settings: f.settings,
+			ID: lineage.DerivedID(j.ID, "recover"), Upload: f.upload, Args: f.args, Settings: f.settings,
 			Restore: api.Restore{Path: r.Snapshot, Mode: api.RestoreNoClaim},
 		})
 		if err == nil {
@@ -197,40 +202,38 @@ func (c *cli) startLineage(ctx context.Context, cl *client.Client, root string, 
 	}
 	submitted, err := f.send(ctx, cl, id, request)
 	if err == nil {
+		if f.program != "" {
+			submitted.Notices = append(submitted.Notices, "--program has no effect, because the job does not start from the replica")
+		}
 		c.sayRecovered(ctx, cl, r, f, submitted)
 		return nil
 	}
-	e, ok := errors.AsType[*api.Error](err)
-	earlierRelease := ok && e.Code == "UPLOAD_NOT_FOUND" // it always needs the program
-	if earlierRelease && f.dryRun {
-		return usage("--dry-run needs JobManagers of Weir 0.4 or later")
-	}
-	if !earlierRelease && (!ok || e.Code != recovery.UploadNeeded) {
+	if e, ok := errors.AsType[*api.Error](err); !ok || e.Code != recovery.UploadNeeded {
 		return err
 	}
-	r.withheld = earlierRelease && withheld != nil
 	if e, ok := errors.AsType[*api.Error](withheld); ok && e.Code == recovery.ArgumentsWithheld {
 		return failure(exitUsage, e.Code, e.Error(), advice.RecoverWithPasswords(root, r.ID, r.Args, f.flags()...).String())
 	} else if withheld != nil {
 		return withheld
 	}
-	if request.Upload, err = uploadRecovered(ctx, cl, r.Lineage); err != nil {
-		return err
-	}
-	defer func() {
-		if err := cl.DeleteUpload(context.WithoutCancel(ctx), request.Upload); err != nil && !errors.Is(err, api.ErrNotFound) {
-			c.warn("the uploaded program is left on the cluster, as " + request.Upload + ": " + firstLine(err.Error()))
+	if request.Upload = f.upload; f.upload == "" {
+		if request.Upload, err = uploadRecovered(ctx, cl, r.Lineage); err != nil {
+			return err
 		}
-	}()
-	if f.drill && !f.dryRun && !earlierRelease {
+		defer c.deleteProgram(ctx, cl, request.Upload)
+	}
+	if f.drill && !f.dryRun {
 		c.announceDrill(ctx, cl, r, id, request)
 	}
 	submitted, err = f.send(ctx, cl, id, request)
-	if err != nil {
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == "PROGRAM_TOO_OLD" && f.program == "" {
+		hint := advice.RecoverRebuilt(root, r.ID, f.flags()...)
+		if f.args != nil { // they may contain a password
+			hint = advice.WithRebuilt()
+		}
+		return failure(exitIncompatible, e.Code, e.Error(), hint.String())
+	} else if err != nil {
 		return err
-	}
-	if earlierRelease && !submitted.Existing {
-		submitted.Warnings = append(r.ownWarnings(submitted), submitted.Warnings...)
 	}
 	c.sayRecovered(ctx, cl, r, f, submitted)
 	return nil
@@ -247,17 +250,6 @@ func (c *cli) announceDrill(ctx context.Context, cl *client.Client, r *recovered
 	for _, w := range r.announced {
 		c.say("warning: " + printable(w))
 	}
-}
-
-// ownWarnings returns the warnings that the response s of a JobManager of an earlier release lacks.
-func (r *recovered) ownWarnings(s api.Submitted) (warnings []string) {
-	if !slices.Contains(append(s.RepeatedJobs, oldtext.RepeatedJobs(s.Warnings)...), r.Job) { // else the cluster has held it
-		warnings = append(warnings, r.Warning())
-	}
-	if r.Doubt != "" {
-		warnings = append(warnings, r.Doubt)
-	}
-	return warnings
 }
 
 // runByHand returns the hint for a lineage that has a snapshot and no program. typed has the arguments

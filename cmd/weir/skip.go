@@ -47,10 +47,6 @@ the record that the job fails at now, and prints it.`,
 				return err
 			}
 			before, err := cl.Skips(ctx, j.ID)
-			if e := (*api.Error)(nil); errors.As(err, &e) && e.Code == "NO_SUCH_PATH" {
-				return failure(exitIncompatible, "VERSION_MISMATCH", "the cluster runs a release that can't skip records",
-					"upgrade the cluster, and build the job again")
-			}
 			switch {
 			case err != nil:
 				return err

@@ -10,9 +10,16 @@ import (
 	"github.com/weirstream/weir/client/api"
 )
 
+// startFlags holds the flags that are specific to `weir start`.
+type startFlags struct {
+	withoutState, check bool
+	program             string // a package or binary; "" keeps the job's program
+}
+
 func (c *cli) startCommand() *cobra.Command {
 	var f runFlags
-	var withoutState, check, held bool
+	var how startFlags
+	var held bool
 	cmd := &cobra.Command{
 		Use: "start JOB", Short: "Start an ended job again",
 		Long: `Start an ended job again. The new job has the same program, arguments and settings, and starts
@@ -25,8 +32,9 @@ has ended too, start that one instead. With -s or --without-state, a job is alwa
 A cluster whose storage folder was copied or moved holds its jobs, because the original may still run.
 --held starts all of them in the background.
 
-The cluster keeps the program as long as weir list shows the ended job. To change the program or its
-arguments, use weir run.`,
+The cluster keeps the program as long as weir list shows the ended job. --program gives the job another
+one, such as a rebuild of a program that is too old for the cluster. To change the arguments, use
+weir upgrade --mode last-state.`,
 		Example: "  weir stop orders && weir start orders\n  weir start -d -p 4 orders\n  weir start orders -s /backup/weir/savepoint-0123ab-4f2a",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if held {
@@ -37,24 +45,25 @@ arguments, use weir run.`,
 		ValidArgsFunction: c.completeJobs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if held {
-				return c.startHeld(cmd.Context(), f, withoutState, check)
+				return c.startHeld(cmd.Context(), f, how)
 			}
-			return c.start(cmd.Context(), f, args[0], withoutState, check)
+			return c.start(cmd.Context(), f, args[0], how)
 		},
 	}
 	f.add(cmd.Flags())
 	f.restore.add(cmd.Flags())
-	cmd.Flags().BoolVar(&withoutState, "without-state", false, "start from scratch, without state")
+	cmd.Flags().BoolVar(&how.withoutState, "without-state", false, "start from scratch, without state")
+	cmd.Flags().StringVar(&how.program, "program", "", "start the job with the program `PKG|BINARY` instead of its own")
 	cmd.Flags().BoolVar(&held, "held", false, "start all held jobs, in place of JOB")
-	cmd.Flags().BoolVar(&check, "check", false,
+	cmd.Flags().BoolVar(&how.check, "check", false,
 		"show how the program would use the state, as weir check does, and start nothing")
 	return cmd
 }
 
 // startHeld implements `weir start --held`. A job that can't be started does not stop the others.
-func (c *cli) startHeld(ctx context.Context, f runFlags, withoutState, check bool) error {
-	if withoutState || f.restore.path != "" {
-		return usage("--held starts each job from its own state, so it takes neither -s nor --without-state")
+func (c *cli) startHeld(ctx context.Context, f runFlags, how startFlags) error {
+	if how.withoutState || f.restore.path != "" || how.program != "" {
+		return usage("--held starts each job with its own state and program, so it takes no -s, --without-state or --program")
 	}
 	cl, err := c.connect()
 	if err != nil {
@@ -71,7 +80,7 @@ func (c *cli) startHeld(ctx context.Context, f runFlags, withoutState, check boo
 	f.detached = true
 	left := 0
 	for _, j := range jobs {
-		if err := c.start(ctx, f, j.ID, false, check); err != nil {
+		if err := c.start(ctx, f, j.ID, how); err != nil {
 			c.say("job " + j.ID + " stays held")
 			c.reportError(err)
 			left++
@@ -83,8 +92,8 @@ func (c *cli) startHeld(ctx context.Context, f runFlags, withoutState, check boo
 	return nil
 }
 
-// start implements `weir start`. If check is set, it only prints whether the job could be started.
-func (c *cli) start(ctx context.Context, f runFlags, ref string, withoutState, check bool) error {
+// start implements `weir start`. With --check it only prints whether the job could be started.
+func (c *cli) start(ctx context.Context, f runFlags, ref string, how startFlags) error {
 	typed, err := c.jobSettings(f)
 	if err != nil {
 		return err
@@ -92,7 +101,7 @@ func (c *cli) start(ctx context.Context, f runFlags, ref string, withoutState, c
 	if err := f.restore.takeAll(typed); err != nil {
 		return err
 	}
-	if withoutState && f.restore.path != "" {
+	if how.withoutState && f.restore.path != "" {
 		return usage("-s and --without-state contradict each other")
 	}
 	restore, err := f.restore.request()
@@ -107,8 +116,14 @@ func (c *cli) start(ctx context.Context, f runFlags, ref string, withoutState, c
 	if err != nil {
 		return err
 	}
-	request := api.StartRequest{Settings: typed, Restore: restore, WithoutState: withoutState}
-	if check {
+	request := api.StartRequest{Settings: typed, Restore: restore, WithoutState: how.withoutState}
+	if how.program != "" {
+		if request.Upload, err = c.sendTarget(ctx, cl, how.program); err != nil {
+			return err
+		}
+		defer c.deleteProgram(ctx, cl, request.Upload)
+	}
+	if how.check {
 		found, err := cl.CheckStart(ctx, j.ID, request)
 		if err != nil {
 			return err

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -18,7 +16,6 @@ import (
 	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/internal/cluster/jobbinary"
-	"github.com/weirstream/weir/jobmanager/lineage"
 )
 
 // upgradeFlags holds the flags that are specific to `weir upgrade`.
@@ -150,16 +147,9 @@ func (c *cli) upgrade(ctx context.Context, f runFlags, ref, target string, args 
 	if err != nil {
 		return err
 	}
-	o, err := cl.Overview(ctx)
-	if err == nil {
-		err = checkClusterVersion(o)
-	}
-	if err != nil {
-		return err
-	}
 	ctx, stop := interruptible(ctx)
 	defer stop()
-	p, err := jobbinary.Prepare(ctx, target, cmp.Or(o.GOARCH, runtime.GOARCH), c.say)
+	p, err := c.buildFor(ctx, cl, target)
 	if err != nil {
 		return c.orInterrupted(ctx, err)
 	}
@@ -228,17 +218,11 @@ func (u *upgrade) replace(ctx context.Context, j *api.Job) (*api.Upgrade, error)
 // begin uploads the program and requests the upgrade.
 func (u *upgrade) begin(ctx context.Context, j *api.Job) (*api.Upgrade, error) {
 	u.c.sayTarget("upgrade", j)
-	b := u.c.newBar("sending " + u.name)
-	id, err := u.cl.Upload(ctx, u.program.Binary, filepath.Base(u.name), b.bytes)
-	b.finish()
+	id, err := u.c.sendProgram(ctx, u.cl, u.program.Binary, u.name)
 	if err != nil {
 		return nil, err
 	}
-	defer func() {
-		if err := u.cl.DeleteUpload(context.WithoutCancel(ctx), id); err != nil && !errors.Is(err, api.ErrNotFound) {
-			u.c.say("warning: the uploaded program is left on the cluster, as " + id + ": " + firstLine(err.Error()))
-		}
-	}()
+	defer u.c.deleteProgram(ctx, u.cl, id)
 	r := u.request
 	r.Upload, r.TriggerID = id, client.NewID()
 	names := j.Params
@@ -269,11 +253,8 @@ func (c *cli) params(names []string) map[string]string {
 func (u *upgrade) follow(ctx context.Context, status *api.Upgrade) (*api.Upgrade, error) {
 	waits, askedAt := waitReporter{c: u.c}, time.Now()
 	for printed, warned := 0, ""; ; {
-		last := lineage.KeptLines(status.KeptState) // the command ends with these
 		for ; printed < len(status.Notes); printed++ {
-			if note := status.Notes[printed]; !slices.Contains(last, note) {
-				u.c.say(note)
-			}
+			u.c.say(status.Notes[printed])
 		}
 		if status.Ended() {
 			return status, nil

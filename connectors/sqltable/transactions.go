@@ -157,7 +157,6 @@ func (w *transactionWriter) Prepare(id stream.CheckpointID) error {
 	case w.atCommit:
 		p.rt.Waiting(p.uid, p.server, nil)
 	default:
-		// JobManagers and clients of earlier releases recognize the wait by this text.
 		p.rt.Waiting(p.uid, "a commit of its source", connector.AwaitsSourceCommit{Reason: errNoCommit})
 	}
 	w.atCommit = false

@@ -462,9 +462,6 @@ func (s *JobState) Following() bool {
 	return s.Record.GetFollows() != "" && (len(s.Pointers) == 0 || s.Pointers[len(s.Pointers)-1].Following)
 }
 
-// Replays reports whether the job's workers can name and skip records, as far as it is known.
-func (s *JobState) Replays() bool { return s.Incarnation == nil || s.Incarnation.Replays }
-
 // Switched reports whether the job is the new job of a blue/green upgrade, has taken over from the
 // old job, and has completed a checkpoint of its own.
 func (s *JobState) Switched() bool {

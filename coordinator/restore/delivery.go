@@ -32,8 +32,6 @@ const (
 	// maxState is the maximum size in bytes of the state in a Deploy. The rest of the message is
 	// for settings and for the locations of subtasks, which take about 200 bytes for each worker.
 	maxState = weirpb.MaxMessage - 4<<20
-	// firstWithReferences is the first version whose workers understand Deploy.snapshot.
-	firstWithReferences = "0.2.0"
 )
 
 // ErrTooLarge means that a snapshot's state does not fit into the Deploy messages of a job.
@@ -41,13 +39,8 @@ var ErrTooLarge = errors.New("state is too large to be restored")
 
 // Delivery holds the properties of a job's workers that decide how restored state is sent to them.
 type Delivery struct {
-	Version string // the Weir version that the job's program was built with
-	NoStore bool   // workers can't read checkpoints: the checkpoint storage is "jobmanager"
-	Slots   int    // the largest number of slots that one worker can have
-}
-
-func (d Delivery) followsReferences() bool {
-	return weirpb.MinorOf(d.Version) >= weirpb.MinorOf(firstWithReferences)
+	NoStore bool // workers can't read checkpoints: the checkpoint storage is "jobmanager"
+	Slots   int  // the largest number of slots that one worker can have
 }
 
 // Attach adds the state of the subtasks to their Deploy. parts is the result of Plan for m, indexed
@@ -68,7 +61,7 @@ func (d Delivery) Attach(
 		}
 	}
 	switch {
-	case copied <= maxCopied || !d.followsReferences():
+	case copied <= maxCopied:
 		return
 	case !d.NoStore:
 		to.Snapshot = stored()
@@ -99,16 +92,14 @@ func (d Delivery) Check(m *metapb.CheckpointMetadata, g *job.Graph, o Options) e
 	if err != nil {
 		return err
 	}
-	need := 0
-	if d.followsReferences() {
-		if need = largestDeploy(g, parts, slots, Subtask.references); d.NoStore {
-			need += size
-		}
-		if need <= maxState {
-			return nil
-		}
+	need := largestDeploy(g, parts, slots, Subtask.references)
+	if d.NoStore {
+		need += size
 	}
-	if copied := largestDeploy(g, parts, slots, Subtask.Copies); need == 0 || copied < need {
+	if need <= maxState {
+		return nil
+	}
+	if copied := largestDeploy(g, parts, slots, Subtask.Copies); copied < need {
 		need = copied
 	}
 	if need <= maxState {
@@ -116,10 +107,6 @@ func (d Delivery) Check(m *metapb.CheckpointMetadata, g *job.Graph, o Options) e
 	}
 	var cause string
 	switch {
-	case !d.followsReferences():
-		cause = fmt.Sprintf("the program was built with Weir %s, "+
-			"whose workers get a copy of the state for each subtask and can't read it from the store; "+
-			"build it with Weir %s or later", d.Version, firstWithReferences)
 	case d.NoStore:
 		cause = "with execution.checkpointing.storage=jobmanager workers can't read it from the store; " +
 			"set that to filesystem"

@@ -136,30 +136,27 @@ func TestDelivery(t *testing.T) {
 		return m
 	}
 	const copied, stored, embedded = "copied", "stored", "embedded"
-	const rebuild, filesystem = "build it with Weir 0.2.0", "set that to filesystem"
+	const filesystem = "set that to filesystem"
 	for name, c := range map[string]struct {
-		m                        *metapb.CheckpointMetadata
-		parallelism, slots       int
-		today, noStore, released string
+		m                  *metapb.CheckpointMetadata
+		parallelism, slots int
+		withStore, noStore string
 	}{
-		"small":                 {lists(broadcast, 1), 8, 8, copied, copied, copied},
-		"broadcast that fits":   {lists(broadcast, 28), 8, 8, stored, embedded, copied},
-		"broadcast":             {lists(broadcast, 36), 8, 8, stored, embedded, rebuild},
-		"broadcast, spread out": {lists(broadcast, 36), 64, 4, stored, embedded, copied},
-		"union":                 {lists(union, 20, 20), 8, 8, stored, embedded, rebuild},
-		"union above the limit": {lists(union, 200, 200), 2, 1, stored, filesystem, rebuild},
-		"split, spread out":     {lists(split, 200, 200), 2, 1, stored, copied, copied},
-		"split on one worker":   {lists(split, 200, 200), 2, 2, stored, filesystem, rebuild},
-		"split, scaled down":    {lists(split, 200, 200), 1, 1, stored, filesystem, rebuild},
-		"inline run":            {inline(mebibyte, nil), 300, 300, stored, embedded, rebuild},
-		"records in flight":     {inline(nil, mebibyte), 300, 300, stored, embedded, rebuild},
+		"small":                 {lists(broadcast, 1), 8, 8, copied, copied},
+		"broadcast that fits":   {lists(broadcast, 28), 8, 8, stored, embedded},
+		"broadcast":             {lists(broadcast, 36), 8, 8, stored, embedded},
+		"broadcast, spread out": {lists(broadcast, 36), 64, 4, stored, embedded},
+		"union":                 {lists(union, 20, 20), 8, 8, stored, embedded},
+		"union above the limit": {lists(union, 200, 200), 2, 1, stored, filesystem},
+		"split, spread out":     {lists(split, 200, 200), 2, 1, stored, copied},
+		"split on one worker":   {lists(split, 200, 200), 2, 2, stored, filesystem},
+		"split, scaled down":    {lists(split, 200, 200), 1, 1, stored, filesystem},
+		"inline run":            {inline(mebibyte, nil), 300, 300, stored, embedded},
+		"records in flight":     {inline(nil, mebibyte), 300, 300, stored, embedded},
 	} {
 		g := graph(t, plan(&metapb.State{Name: "s", Kind: c.m.Operators[0].Subtasks[0].OperatorStates[0].Kind}),
 			c.parallelism)
-		for d, want := range map[Delivery]string{
-			{"0.2.0", false, c.slots}: c.today, {"0.2.0", true, c.slots}: c.noStore,
-			{"0.1.0-dev", false, c.slots}: c.released,
-		} {
+		for d, want := range map[Delivery]string{{false, c.slots}: c.withStore, {true, c.slots}: c.noStore} {
 			if got := deliver(t, d, c.m, g); !strings.Contains(got, want) {
 				t.Errorf("%s, %+v: %s; want %s", name, d, got, want)
 			}

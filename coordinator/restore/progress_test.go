@@ -101,21 +101,18 @@ func TestRescaleOfProducer(t *testing.T) {
 
 func TestWarnings(t *testing.T) {
 	for name, c := range map[string]struct {
-		version  string
 		ended    bool
 		userHook *bool
 		want     string
 	}{
-		"AtEnd":                        {"0.5.0", true, new(false), ""},
-		"EndOfInput":                   {"0.5.0", true, new(true), "if its EndOfInput emits"},
-		"snapshot of an older release": {"0.5.0", true, nil, "if its EndOfInput emits"},
-		"older program with AtEnd":     {"0.4.0", true, new(false), "if it has AtEnd"},
-		"windows":                      {"0.5.0", false, nil, ""},
-		"older program with windows":   {"0.4.0", false, nil, "built with Weir 0.4"},
+		"AtEnd":                        {true, new(false), ""},
+		"EndOfInput":                   {true, new(true), "if its EndOfInput emits"},
+		"snapshot of an older release": {true, nil, "if its EndOfInput emits"},
+		"windows":                      {false, nil, ""},
 	} {
 		m, p := snapshot(2, split), plan()
-		if p.WeirVersion = c.version; !c.ended {
-			p.Operators[1].States = []*metapb.State{{Name: eventTimersState, Kind: metapb.StateKind_STATE_KIND_TIMER}}
+		if !c.ended {
+			p.Operators[1].States = []*metapb.State{{Name: "weir.event-timers", Kind: metapb.StateKind_STATE_KIND_TIMER}}
 		}
 		m.Operators[0].Subtasks[0].Ended, m.Operators[0].Subtasks[0].UserEndHook = c.ended, c.userHook
 		if got := strings.Join(warningsOf(t, m, p, 1), "\n"); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {

@@ -191,7 +191,7 @@ func TestOtherVersion(t *testing.T) {
 	harness.CheckError(t, s, 5, "the cluster runs 0.0.9")
 }
 
-// testOtherProtocol checks that the JobManager refuses two TaskManagers: one whose protocol version
+// testOtherProtocol checks that the JobManager refuses two TaskManagers: one that
 // is too new, and one with another cluster id. The first refusal must not be final, so that the
 // TaskManager may retry.
 func testOtherProtocol(t *testing.T, c *harness.Cluster) {

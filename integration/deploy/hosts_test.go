@@ -90,8 +90,7 @@ func TestHosts(t *testing.T) {
 
 // newSite boots the hosts, and puts the files that docs/deploy/hosts.md requires on the
 // administrator's machine. The old and the new package are both built from the current code, as are
-// the old and the new job. The first release cannot serve as the old package, because it cannot
-// keep HA metadata in a folder.
+// the old and the new job.
 func newSite(t *testing.T) *site {
 	if runtime.GOARCH != "amd64" {
 		t.Skip("the page installs the package for amd64")

@@ -85,10 +85,7 @@ func (s apiServer) checkUpgrades() {
 		m.check(taskManagerPod+"spec tolerations 1 tolerationSeconds", "20")
 		m.check(taskManagerPod+"spec topologySpreadConstraints 0 topologyKey", "topology.kubernetes.io/zone")
 
-		// Only --reuse-values keeps the released images, which refuse the pods' new settings.
-		notes := s.must("helm get notes weir -n "+namespace, "")
-		if strings.Contains(notes, "set image and operator.image") != (namespace == "reuse") ||
-			!strings.Contains(notes, "share the service account weir") {
+		if notes := s.must("helm get notes weir -n "+namespace, ""); !strings.Contains(notes, "share the service account weir") {
 			s.t.Errorf("the notes after %s:\n%s", flag, notes)
 		}
 

@@ -18,7 +18,7 @@ const (
 // plan returns the plan of a job with one pipeline for each region:
 // sources ─hash─▶ count ─rebalance─▶ sink.
 func plan(regions int) *metapb.Plan {
-	p := &metapb.Plan{FormatVersion: 1, Name: "sim", Preloads: true, PreloadsFiles: true, KeepsCopies: true}
+	p := &metapb.Plan{FormatVersion: 1, Name: "sim"}
 	previous := func(d metapb.Distribution) []*metapb.Input {
 		return []*metapb.Input{{From: uint32(len(p.Operators) - 1), Distribution: d}}
 	}

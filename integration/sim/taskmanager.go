@@ -238,7 +238,7 @@ func (k *taskManager) inventory() registration {
 	r := registration{Registered: execgraph.Registered{TaskManager: k.name, Exited: k.exited}, runsOther: k.runsOther}
 	if p := k.worker; p != nil {
 		r.slots, r.Copies = p.slots, p.copies
-		r.Worker = &execgraph.Worker{TaskManager: k.name, Host: k.hostName(), ID: p.id, Ready: p.phase == ready, Replays: true}
+		r.Worker = &execgraph.Worker{TaskManager: k.name, Host: k.hostName(), ID: p.id, Ready: p.phase == ready}
 		for _, s := range p.subtasks {
 			r.Executions = append(r.Executions, s.status())
 		}
@@ -285,7 +285,7 @@ func (k *taskManager) startWorker(id uint64, slots int) {
 			p.phase = ready
 			k.infect(p)
 			k.send("a worker is ready", func(l *leader) {
-				l.send(execgraph.WorkerStarted{Worker: execgraph.Worker{TaskManager: k.name, Host: k.hostName(), ID: id, Replays: true}})
+				l.send(execgraph.WorkerStarted{Worker: execgraph.Worker{TaskManager: k.name, Host: k.hostName(), ID: id}})
 			})
 		}
 	})

@@ -13,8 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/codec"
@@ -306,7 +304,6 @@ func TestDiscardedRows(t *testing.T) {
 		if rows.Verdict != statecheck.Migrated || !strings.Contains(rows.Detail, "the reload replaces") || len(report.Lost()) > 0 {
 			t.Errorf("got %+v, and the losses %q", rows, report.Lost())
 		}
-		x.refusesEarlierRelease(before, "t0", "codec.Up")
 		advicetest.Command(t, x.refusal(before, "t1"), advice.AddReload("t0", "t1"))
 		x.followReload(before, x.refusal(before, ""), advice.AddReload("t0"))
 
@@ -329,22 +326,11 @@ func TestDiscardedRows(t *testing.T) {
 		if got, err := x.storedRows(after); err != nil || !maps.Equal(got, states[len(states)-1][0]) {
 			t.Errorf("after the reload the state has %v, %v", got, err)
 		}
-		x.refusesEarlierRelease(after, "", "build the program with the current version")
 		x.storage.Keeper = "queries"
 		check(t, x.submit(after, "t0"))
 		check(t, x.submit(x.cancel(), "")) // this reload discards nothing
 		x.awaitFinal()
 	})
-}
-
-func (x *run) refusesEarlierRelease(snapshot, reload, wayOn string) {
-	x.t.Helper()
-	plan := proto.CloneOf(x.plan())
-	plan.DiscardsValues = false
-	err := statecheck.Check(x.open(snapshot).Metadata(), plan, statecheck.Options{Reload: reload}).Err()
-	if err == nil || !strings.Contains(err.Error(), wayOn) || advisedReload(err.Error()) != "" {
-		x.t.Errorf("got %v, want a refusal with %q", err, wayOn)
-	}
 }
 
 func (x *run) storedRows(snapshot string) (map[int64]row, error) {

@@ -35,8 +35,8 @@ const policy = `
 	NONE < internal/base/layout < codec;
 	NONE < stream, codec, internal/base/loop, statebackend/objstore;
 	stream < proto/metapb < proto/weirpb;
-	# The texts of earlier releases are parsed where they enter.
-	proto/metapb < internal/cluster/oldtext < client, coordinator/ha, jobmanager/jobmaster, taskmanager, cmd/weir;
+	# The texts that earlier releases have stored are parsed where they enter.
+	proto/metapb < internal/cluster/oldtext < coordinator/ha, taskmanager, cmd/weir;
 	# It has the rule of which releases work together.
 	proto/weirpb < jobmanager/submission, jobmanager/taskmanagers;
 

@@ -65,7 +65,7 @@ func parsesText(call *ast.CallExpr) bool {
 func TestTextParsing(t *testing.T) {
 	for code, want := range map[string]bool{
 		`regexp.MustCompile("damaged")`:         true,
-		`oldtext.Peer(text)`:                    true,
+		`oldtext.Operator(text)`:                true,
 		`strings.Cut(cause, peerFailure)`:       true,
 		`strings.CutPrefix(s, "operator ")`:     true,
 		`strings.Contains(err.Error(), "full")`: true,

@@ -2,7 +2,6 @@ package diagnosis
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -19,8 +18,6 @@ type Event interface{ diagnosisEvent() }
 // Deployed reports that a region gets new attempts, in the mode that State has after this event.
 type Deployed struct {
 	Region int
-	// Replays is false if a worker or its TaskManager is of a release without careful replays.
-	Replays bool
 }
 
 // Behind follows Deployed, if it is known how many records the region's sources had read beyond the
@@ -196,7 +193,7 @@ type Core struct {
 type attempt struct {
 	careful, exclusive bool
 	again              *uint64
-	ignored            bool // it can't replay carefully, or a skip has replaced it
+	ignored            bool // a skip has replaced it
 	failed             bool // an operator has failed, so that subtasks are being cancelled
 	ended              bool // one of its workers has ended
 }
@@ -270,15 +267,10 @@ func (c *Core) Step(now time.Time, e Event) []Effect {
 func (c *Core) emit(effects ...Effect) { c.effects = append(c.effects, effects...) }
 
 func (c *Core) deployed(e Deployed) {
-	switch {
-	case !c.state.Careful:
-	case !e.Replays:
-		c.state.OnTrial = slices.DeleteFunc(c.state.OnTrial, func(p *metapb.Poison) bool { return int(p.Region) == e.Region })
-		c.endCareful("the program or a TaskManager is of a release that can't replay carefully")
-	case c.probing:
+	if c.state.Careful && c.probing {
 		c.endCareful("no function is stuck")
 	}
-	c.attempts[e.Region] = attempt{careful: c.state.Careful, exclusive: c.state.Exclusive, ignored: !e.Replays}
+	c.attempts[e.Region] = attempt{careful: c.state.Careful, exclusive: c.state.Exclusive}
 	c.deployedAt, c.stalled, c.probing, c.replay = c.now, false, false, replay{}
 }
 
@@ -313,13 +305,10 @@ func (c *Core) endCareful(why string) {
 }
 
 // MaySkip returns the named record if the user may skip it. id is the record that the user has
-// seen. replays is false if the job's workers are of a release that can't skip.
-func MaySkip(job string, d *metapb.Diagnosis, replays bool, id string) (*metapb.Poison, error) {
+// seen.
+func MaySkip(job string, d *metapb.Diagnosis, id string) (*metapb.Poison, error) {
 	r, describe := d.GetNamed().GetRecord(), advice.Describe(job).String()
 	switch {
-	case !replays:
-		return nil, api.NewError(api.ErrConflict, "REBUILD_NEEDED", fmt.Sprintf("job %s can't name or skip records: %s",
-			job, TooOld), advice.ReplaceFailing(job).String())
 	case r == nil && d.GetCareful():
 		return nil, api.NewError(api.ErrConflict, "NO_POISON_RECORD", fmt.Sprintf(
 			"job %s is replaying its input carefully, and has not named a record yet", job), describe)
@@ -336,7 +325,3 @@ func MaySkip(job string, d *metapb.Diagnosis, replays bool, id string) (*metapb.
 	}
 	return d.Named, nil
 }
-
-// TooOld says why workers ignore careful replays and skips, and what helps.
-const TooOld = "its program or a TaskManager is of an older release of Weir; " +
-	"build the program again with this release, and upgrade the TaskManagers"

@@ -117,7 +117,7 @@ func (r *transcript) run(fields []string) []string {
 	}
 	switch fields[0] {
 	case "deploy":
-		lines := r.step(Deployed{Region: at.Region, Replays: !has("old")})
+		lines := r.step(Deployed{Region: at.Region})
 		if r.running = r.now; has("again") {
 			r.c.Step(r.now, Behind{at.Region, uint64(r.number("again"))})
 		}
@@ -151,7 +151,7 @@ func (r *transcript) run(fields []string) []string {
 	case "expire":
 		return r.step(CheckpointExpired{})
 	case "skip":
-		p, err := MaySkip("J", r.c.State(), !has("old"), id)
+		p, err := MaySkip("J", r.c.State(), id)
 		if err != nil {
 			return []string{"refused: " + err.Error()}
 		}
@@ -190,11 +190,9 @@ func (r *transcript) step(e Event) (lines []string) {
 // TestUpgradeHints checks that a job in a crash loop, which takes no savepoint, is told the mode
 // that needs none.
 func TestUpgradeHints(t *testing.T) {
-	for _, replays := range []bool{false, true} {
-		d := &metapb.Diagnosis{Named: &metapb.Poison{Record: &metapb.FailedRecord{}}}
-		_, err := MaySkip("J", d, replays, "")
-		if e, ok := errors.AsType[*api.Error](err); !ok || !strings.HasSuffix(e.Hints[0], "weir upgrade J --mode last-state PROGRAM") {
-			t.Errorf("%#v", err)
-		}
+	d := &metapb.Diagnosis{Named: &metapb.Poison{Record: &metapb.FailedRecord{}}}
+	_, err := MaySkip("J", d, "")
+	if e, ok := errors.AsType[*api.Error](err); !ok || !strings.HasSuffix(e.Hints[0], "weir upgrade J --mode last-state PROGRAM") {
+		t.Errorf("%#v", err)
 	}
 }

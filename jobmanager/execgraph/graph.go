@@ -135,10 +135,6 @@ type Worker struct {
 	PID         uint32
 	HostPID     uint32 // pid of the worker's TaskManager; PID is the worker's own pid
 	Protocol    uint32 // protocol version of the worker; 0 if unknown
-	// Replays is true if the worker and its TaskManager support the replay with which package
-	// diagnosis finds a poison record, that is, a record that makes the job fail. They can then
-	// identify such a record and skip it.
-	Replays bool
 }
 
 // regionPhase is the lifecycle phase of a region.
@@ -568,9 +564,8 @@ type Location struct {
 // Locations returns the worker of each subtask. The result is sent to the workers with a Deploy.
 //
 // The result also includes the subtasks that do not run at present, and is therefore computed from
-// the slots and not from the current attempts. There are two reasons to include these subtasks.
-// First, a worker divides its memory among all subtasks that it may run. Second, a worker of an
-// earlier release refuses a Deploy that gives locations for only some subtasks of a region.
+// the slots and not from the current attempts. A worker needs them, because it divides its memory
+// among all subtasks that it may run.
 func (g *Graph) Locations() (all []Location) {
 	index := map[string]int{}
 	for _, id := range g.graph.Subtasks() {

@@ -116,7 +116,7 @@ func FromMetadata(s *ha.JobState, now time.Time) *api.Job {
 		ended := time.UnixMilli(res.EndedAtMs).UTC()
 		j.EndedAt, j.State, j.DurationMS, j.Restarts = &ended, res.State, res.DurationMs, int(res.Restarts)
 		j.States = append(j.States, api.StateSince{State: res.State, Since: ended})
-		j.Result = resultOf(res)
+		j.Result, j.Outdated = resultOf(res), res.Outdated
 		if res.Failure != "" {
 			f := api.Failure{Time: ended, Cause: res.Failure, Fatal: res.State == api.StateFailed}
 			j.LastFailure = &f

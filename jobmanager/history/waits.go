@@ -107,8 +107,6 @@ func (f *waitFinder) inspect(x *execgraph.Execution) {
 		f.changing = append(f.changing, f.wait(changeKinds[x.State], x, x.Since))
 	case !running || !reported:
 		f.active[x.Subtask.Vertex] = true
-	case f.hangs(x, &s):
-		f.operators = append(f.operators, f.wait(api.KindBusy, x, s.Yielded))
 	case s.Reported.Sub(s.Moved) < stillAfter || s.Yielded.Before(s.Reported):
 		f.active[x.Subtask.Vertex] = true
 		f.loaded = f.loaded || s.Rate((*weirpb.Counters).GetBusyMs) > 500
@@ -124,13 +122,6 @@ var awaitedNames = map[weirpb.Awaited]string{
 
 var changeKinds = map[execgraph.ExecutionState]string{
 	execgraph.Deploying: api.KindDeploying, execgraph.Initializing: api.KindInitializing, execgraph.Canceling: api.KindCanceling,
-}
-
-// hangs reports whether the counters of a running subtask are those of one long call. That is all
-// that programs of earlier releases tell. A restore is busy time too, and an ack shows that calls return.
-func (f *waitFinder) hangs(x *execgraph.Execution, s *stats.Subtask) bool {
-	return !s.Counters.NamesCalls && s.Reported.Sub(s.Yielded) >= api.LongCall &&
-		f.now.Sub(x.Since) >= api.LongCall && !f.checkpoints.completed.After(s.Yielded)
 }
 
 func (f *waitFinder) wait(kind string, x *execgraph.Execution, since time.Time) api.Wait {

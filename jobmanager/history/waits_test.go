@@ -60,7 +60,6 @@ func TestStandstills(t *testing.T) {
 		{running, "idle", "trickles", true, "ack count on h for 40 s"},
 		{running, "idle", "idle", false, ""},
 		{running, "freezes", "freezes", false, "silent-worker  on h for 10 s"},
-		{running, "blocked", "busy", true, "busy count on h for 40 s"},
 		{running, "blocked", "moves", true, ""},
 		{running, "blocked", "idle", false, "output in on h for 40 s"},
 		{running, "idle", "idle", true, "ack count on h for 40 s"},

@@ -44,6 +44,8 @@ type Config struct {
 	SkippedDir string
 	// Diagnosis is the state with which a new job continues the search for a poison record, or nil.
 	Diagnosis *metapb.Diagnosis
+	// Outdated is set if the job's program is too old for the cluster. The job then only ends.
+	Outdated bool
 }
 
 // Core holds the state machines of one job. It belongs to one goroutine.
@@ -112,7 +114,7 @@ func New(now time.Time, cfg Config, s *ha.JobState) (*Core, error) {
 	cfg.Graph.Restart, cfg.Graph.SlotWait = set.Restart, set.SlotWait
 	cfg.StallTimeout = cmp.Or(cfg.StallTimeout, config.DefaultStallTimeout)
 	cfg.Graph.CanPreload = canPreload(cfg, g)
-	cfg.Graph.Copies = cfg.Graph.CanPreload && set.StandbyCopies && cfg.Plan.KeepsCopies
+	cfg.Graph.Copies = cfg.Graph.CanPreload && set.StandbyCopies
 	c := &Core{
 		Coordinator: coordinator.New(set.CheckpointOf(cfg.Plan), coordinator.Identity{
 			ClusterID: cfg.ClusterID, JobID: s.ID, JobName: s.Record.Name, Epoch: cfg.Graph.Epoch,

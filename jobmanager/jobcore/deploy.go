@@ -106,7 +106,7 @@ func (c *Core) warnOfFallback(f coordinator.RestoreFrom) {
 // Delivery returns the rules that keep a Deploy message for a worker with this many slots below the
 // size limit.
 func (c *Core) Delivery(slots int) restore.Delivery {
-	return restore.Delivery{Version: c.cfg.Plan.WeirVersion, NoStore: c.cfg.Settings.AllInline, Slots: slots}
+	return restore.Delivery{NoStore: c.cfg.Settings.AllInline, Slots: slots}
 }
 
 // recordDamage records damage that an attempt found in the snapshot that it was restoring.
@@ -130,7 +130,7 @@ func (c *Core) persistIncarnation(f execgraph.PersistIncarnation) {
 	inc := &metapb.Incarnation{
 		Number: uint64(f.Number), LeaderEpoch: c.cfg.Graph.Epoch, StateIds: c.stateIDs.IDs, NextStateId: c.stateIDs.Next,
 		Taskmanagers: f.Slots, Attempt: f.Attempt.N, Restarts: uint32(f.Restarts), StartedAtMs: c.record.SubmittedAtMs,
-		DeployedAtMs: c.now.UnixMilli(), Replays: c.workersReplay(), Vertices: ParallelismOf(c.Graph.Job()),
+		DeployedAtMs: c.now.UnixMilli(), Vertices: ParallelismOf(c.Graph.Job()),
 		Restored: proto.CloneOf(c.snapshot.Pointer),
 	}
 	for _, r := range f.Regions {
@@ -162,16 +162,9 @@ func (c *Core) deploy(f execgraph.Deploy) {
 		Graph: c.Graph.Job(), Executions: Executions(f.Executions), StateIDs: c.stateIDs.IDs, NextStateID: c.stateIDs.Next,
 		Restored: stream.CheckpointID(c.snapshot.Pointer.GetCheckpointId()), Diagnosing: c.Careful() || c.Diagnosis.State().GetDoubt(),
 	})
-	replays := c.workersReplay()
 	// A deployment has exactly one region (I32).
-	c.diagnose(diagnosis.Deployed{Region: c.Graph.RegionOf(f.Executions[0].Subtask.Vertex), Replays: replays})
-	skips := c.droppedRecords()
-	// A worker that ignores a skip loses nothing, and the restored checkpoint is usually past the
-	// record, so this is no reason to refuse the deployment.
-	if len(skips) > 0 && !replays {
-		c.emit(diagnosis.Report{Text: "if the job reads a skipped record again, it may process it or fail at it: " + diagnosis.TooOld})
-	}
-	c.emit(Deploy{f.Incarnation, f.Attempt, f.Executions, skips, proto.CloneOf(c.Diagnosis.State())})
+	c.diagnose(diagnosis.Deployed{Region: c.Graph.RegionOf(f.Executions[0].Subtask.Vertex)})
+	c.emit(Deploy{f.Incarnation, f.Attempt, f.Executions, c.droppedRecords(), proto.CloneOf(c.Diagnosis.State())})
 }
 
 // rescaled returns the job's graph with the parallelism that a rescale requests.

@@ -133,17 +133,6 @@ func (c *Core) persistDiagnosis() {
 	})
 }
 
-// workersReplay reports whether all workers of the next deployment obey Deploy.replay. A worker
-// that is not ready does not count, because the deployment is then abandoned.
-func (c *Core) workersReplay() bool {
-	for tm := range c.Graph.Slots() { // the order does not matter
-		if w, _ := c.Graph.WorkerOn(tm); w.Ready && !w.Replays {
-			return false
-		}
-	}
-	return true
-}
-
 // diagnoseFailures shows the failures in an event to the diagnosis, and returns the event with its
 // verdicts. The execution graph sees a failure afterwards, because the diagnosis may excuse it.
 func (c *Core) diagnoseFailures(event execgraph.Event) execgraph.Event {
@@ -285,7 +274,7 @@ func containsSkip(skips []*metapb.Skip, id string) bool {
 
 func (c *Core) skip(e Skip) {
 	id := c.state.ID
-	p, err := diagnosis.MaySkip(string(id), c.Diagnosis.State(), c.state.Replays(), e.ID)
+	p, err := diagnosis.MaySkip(string(id), c.Diagnosis.State(), e.ID)
 	switch state, _ := c.Graph.State(); {
 	case c.isSkipped(e.ID):
 		err = nil

@@ -75,6 +75,10 @@ func startOf(s *ha.JobState, plan *metapb.Plan, g *job.Graph) (start execgraph.S
 // loaded starts the coordinator and the execution graph. A job that has ended is cleaned up, a job
 // that was never deployed is scheduled, and any other job is taken over from the previous leader.
 func (c *Core) loaded(e Loaded) {
+	if c.cfg.Outdated && c.state.Result == nil {
+		c.endOutdated(e)
+		return
+	}
 	c.takeover = takeoverReporting
 	if !c.IsStandby() { // the coordinator of a standby starts with its promotion
 		c.Graph.Continue(c.startCoordinator(e.Completed))
@@ -297,27 +301,30 @@ func (c *Core) persistResult(r *metapb.JobResult) {
 				"because sink %q has not published its results yet, which the next job does; %v", uid, advice.StartAgain(string(c.state.ID)))}})
 		}
 	}
+	announce := func() {
+		c.Send(operations.JobEnded{State: r.State})
+		c.announceResult()
+	}
 	if r.State == api.StateFailed {
 		// The failure that ends the job may also have caused a skip, which its cause mentions. The
 		// write of that skip may be slower than that of the result. A job that is started again in
 		// between would then fail at the record once more. Only a failure waits, because a slow store
 		// must not delay a cancellation.
-		c.whenSkipsWritten(func() { c.writeResult(r) })
+		c.whenSkipsWritten(func() { c.writeResult(r, announce) })
 		return
 	}
-	c.writeResult(r)
+	c.writeResult(r, announce)
 }
 
-// writeResult writes the job's result, and then announces it.
-func (c *Core) writeResult(r *metapb.JobResult) {
+// writeResult writes the job's result, and then calls written.
+func (c *Core) writeResult(r *metapb.JobResult, written func()) {
 	c.write(r, func(err error) {
 		if err != nil { // another process leads
 			return
 		}
 		c.state.Result = r
 		c.emit(Note{api.Event{Type: api.EventEnded, State: r.State, Text: r.Failure, DurationMS: r.DurationMs}})
-		c.Send(operations.JobEnded{State: r.State})
-		c.announceResult()
+		written()
 	})
 }
 

@@ -25,7 +25,7 @@ const preloadTrigger = ":fetch"
 
 // canPreload reports whether a job may preload its state before it moves.
 func canPreload(cfg Config, g *job.Graph) bool {
-	return g.KeyedSlots() > 0 && cfg.Plan.PreloadsFiles && !cfg.Settings.AllInline
+	return g.KeyedSlots() > 0 && !cfg.Settings.AllInline
 }
 
 // stateBytes implements execgraph.Config.StateBytes. A keyed vertex counts even if its size is unknown.
@@ -163,16 +163,12 @@ func (c *Core) beginRound(r preload.Round) {
 		meta, options = c.preloaded.Metadata, c.preloaded.Options(c.record)
 	}
 	parts, err := c.distribution.of(meta, r.Graph, options)
-	for _, tm := range slices.Sorted(maps.Keys(r.Subtasks)) {
-		switch {
-		case !c.cfg.Plan.Preloads: // the program restores its state when it is promoted
-			c.Send(preload.Loaded{TaskManager: tm, Round: r.ID})
-		case err != nil:
-			c.Send(preload.Loaded{TaskManager: tm, Round: r.ID, Failure: fmt.Sprintf("checkpoint %d: %v", r.Checkpoint, err)})
-		}
-	}
-	if c.cfg.Plan.Preloads && err == nil {
+	if err == nil {
 		c.emit(Preload{r, meta, parts})
+		return
+	}
+	for _, tm := range slices.Sorted(maps.Keys(r.Subtasks)) {
+		c.Send(preload.Loaded{TaskManager: tm, Round: r.ID, Failure: fmt.Sprintf("checkpoint %d: %v", r.Checkpoint, err)})
 	}
 }
 

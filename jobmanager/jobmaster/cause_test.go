@@ -40,7 +40,7 @@ func arrivedCause(t *testing.T, err error) *weirpb.Cause {
 	var arrived weirpb.SubtaskStatus
 	transmit(&weirpb.SubtaskStatus{Failure: err.Error(), Cause: task.CauseOf(err, []string{"/data/w1"})}, &relayed)
 	transmit(&relayed, &arrived)
-	return causeOf(arrived.Cause, arrived.Failure)
+	return arrived.Cause
 }
 
 // TestWordingDecidesNothing checks that an error keeps its cause with any text, and that an error of
@@ -76,24 +76,5 @@ func TestWordingDecidesNothing(t *testing.T) {
 		if got := arrivedCause(t, errors.New(tc.err.Error())); !proto.Equal(got, &weirpb.Cause{}) {
 			t.Errorf("an imitation of %q has the cause %v", tc.err, got)
 		}
-	}
-}
-
-func TestCauseOfEarlierRelease(t *testing.T) {
-	if c := causeOf(nil, "exchange records with worker 7: EOF"); c.PeerWorker != 7 {
-		t.Errorf("a broken connection has the cause %v", c)
-	}
-	if c := causeOf(nil, "open run r1, file shared/f1: object not found"); c.Suspects == nil {
-		t.Errorf("a missing file has the cause %v", c)
-	}
-}
-
-// TestWaitOfOlderProgram checks that a wait that is described only in words gets its field.
-func TestWaitOfOlderProgram(t *testing.T) {
-	waits := []*weirpb.Wait{{Server: "a commit of its source"}, {Server: "db:5432"}, {Server: "the correction of a row"}}
-	completeWaits(waits)
-	if waits[0].Awaits != weirpb.Awaited_AWAITED_SOURCE_COMMIT || waits[1].Awaits != weirpb.Awaited_AWAITED_UNSPECIFIED ||
-		waits[2].Awaits != weirpb.Awaited_AWAITED_ROW_CORRECTION {
-		t.Errorf("got %v", waits)
 	}
 }

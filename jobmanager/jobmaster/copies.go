@@ -15,16 +15,15 @@ import (
 
 // The values of api.UncoveredHost.Reason.
 const (
-	olderProgram = "older-program"
-	noHost       = "no-host"
-	noDisk       = "no-disk"
-	noFreeSlot   = "no-free-slot"
-	building     = "building"
-	behind       = "behind"
+	noHost     = "no-host"
+	noDisk     = "no-disk"
+	noFreeSlot = "no-free-slot"
+	building   = "building"
+	behind     = "behind"
 )
 
 // uncoveredReasons is in the order in which users have to remove the causes.
-var uncoveredReasons = []string{olderProgram, noHost, noDisk, noFreeSlot, building, behind}
+var uncoveredReasons = []string{noHost, noDisk, noFreeSlot, building, behind}
 
 // precedes reports whether users should see the reason a instead of b. Each may be "" for none.
 func precedes(a, b string) bool {
@@ -138,8 +137,6 @@ func (m *Master) copyView(slot int, c preload.Copy, missing uint64) api.Copy {
 // unplaced returns why the subtasks of a slot have nowhere to go after the loss of their host, or "".
 func (m *Master) unplaced(slot int) (reason, why string) {
 	switch place, hasSlot := m.graph.CopyPlace(slot); {
-	case !m.plan.KeepsCopies:
-		return olderProgram, "the job's program is too old to keep copies; build it with this release of Weir, and upgrade the job"
 	case place == "":
 		return noHost, "no other host has a TaskManager for a copy; start one that is not drained, blocked or older than the program"
 	case !hasSlot:

@@ -76,7 +76,7 @@ type Leader interface {
 	Deposed()
 }
 
-// Options holds the settings of a JobMaster. All but the last two are the same for all JobMasters
+// Options holds the settings of a JobMaster. All but the last three are the same for all JobMasters
 // of a leader.
 type Options struct {
 	Leader          Leader
@@ -121,6 +121,8 @@ type Options struct {
 	Skips *Skips
 	// Diagnosis is the state with which a new job continues the search for a poison record, or nil.
 	Diagnosis *metapb.Diagnosis
+	// Outdated is set if the job's program is too old for the cluster. The job then only ends.
+	Outdated bool
 }
 
 // Master is the JobMaster: it runs one job under one leader.
@@ -219,7 +221,7 @@ func New(o Options, s *ha.JobState, plan *metapb.Plan, seq uint64) (*Master, err
 		ClusterID: o.ClusterID, Plan: plan, Settings: chosen, KeptOperations: keptOperations, MaxSlots: o.MaxSlots,
 		Graph: execgraph.Config{Epoch: o.Epoch, WorkerIDs: workerIDs, ConfirmTimeout: o.AdoptionTimeout},
 		Skips: o.Skips.active, SkippedDir: o.Skips.Folder(chosen.CheckpointDir), Diagnosis: o.Diagnosis,
-		Open: o.Open, StallTimeout: o.StallTimeout, MayStepDown: o.Leader.MayStepDown,
+		Open: o.Open, StallTimeout: o.StallTimeout, MayStepDown: o.Leader.MayStepDown, Outdated: o.Outdated,
 	}, s)
 	if err != nil {
 		return nil, err
@@ -254,6 +256,9 @@ func (m *Master) Accepted() *metapb.JobRecord { return m.accepted }
 // WeirVersion returns the Weir version that the job's program was built with, or "" if it is
 // unknown.
 func (m *Master) WeirVersion() string { return m.plan.WeirVersion }
+
+// Outdated returns Options.Outdated.
+func (m *Master) Outdated() bool { return m.o.Outdated }
 
 // Plan returns the job's plan.
 func (m *Master) Plan() *metapb.Plan { return m.plan }
@@ -299,7 +304,9 @@ func (m *Master) Last() *ha.JobState { return m.state }
 
 // NeedsTakeover reports whether executions that an earlier leader deployed may still be running. If
 // so, the TaskManagers must report them before the job can continue. Call it before Run.
-func (m *Master) NeedsTakeover() bool { return m.state.Incarnation != nil && m.state.Result == nil }
+func (m *Master) NeedsTakeover() bool {
+	return m.state.Incarnation != nil && m.state.Result == nil && !m.o.Outdated
+}
 
 // Run runs the JobMaster until the job has ended and is cleaned up, or until the leadership ends.
 func (m *Master) Run(ctx context.Context) {

@@ -99,7 +99,7 @@ func slotIndexes(indexes []uint32) (slots []int) {
 func (m *Master) preloaded(taskManager string, r *weirpb.Preloaded) {
 	if r.Failure != "" && (m.core.Preloads.Awaits(taskManager, r.Id) || m.core.Preloads.CopiesKeepFailing(taskManager, r.Id)) {
 		m.log.Warn("a worker cannot preload state", "taskmanager", taskManager, "cause", r.Failure)
-		m.shareSuspects(causeOf(r.Cause, r.Failure).Suspects)
+		m.shareSuspects(r.Cause.GetSuspects())
 	}
 	m.core.Send(preload.Loaded{TaskManager: taskManager, Round: r.Id, Failure: r.Failure, NoDisk: slotIndexes(r.NoDisk)})
 }

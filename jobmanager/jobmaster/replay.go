@@ -25,11 +25,9 @@ func (m *Master) skippedDir() string { return m.o.Skips.Folder(m.settings.Checkp
 // endCareful tells the workers that the careful replay is over.
 func (m *Master) endCareful() {
 	for _, tm := range slices.Sorted(maps.Keys(m.graph.Slots())) {
-		if w, _ := m.graph.WorkerOn(tm); w.Replays {
-			m.toSubtasks(tm, &weirpb.ToSubtasks{
-				Command: &weirpb.ToSubtasks_EndCarefulReplay{EndCarefulReplay: &weirpb.EndCarefulReplay{}},
-			})
-		}
+		m.toSubtasks(tm, &weirpb.ToSubtasks{
+			Command: &weirpb.ToSubtasks_EndCarefulReplay{EndCarefulReplay: &weirpb.EndCarefulReplay{}},
+		})
 	}
 }
 

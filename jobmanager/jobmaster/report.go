@@ -20,9 +20,6 @@ func (m *Master) handleReport(r *weirpb.Report) {
 			m.logEvent(e)
 		}
 	}
-	for _, c := range r.Subtasks {
-		completeWaits(c.Waits)
-	}
 	m.recent.Add(m.loop.Now(), r)
 	for _, c := range r.Subtasks {
 		id := job.SubtaskID{Vertex: job.VertexID(c.Vertex), Index: int(c.Subtask)}

@@ -18,26 +18,25 @@ import (
 
 // Preload waits until the standby's workers are ready, makes them load the keyed state of the
 // checkpoint at path, and returns when all have done so. Workers read only the state that they do
-// not hold yet. The result warm is false if the program was built with a Weir release that cannot
-// preload. In that case the whole state is restored when the standby is promoted.
+// not hold yet.
 //
 // The caller must keep the checkpoint from being deleted until its next call of Preload has
 // returned. The caller may retry after an error, such as a lost worker. A new call makes a pending
 // one fail. The error wraps jobcore.ErrNoStandby after the promotion, and operations.ErrEnded if the job is
 // ending.
-func (m *Master) Preload(ctx context.Context, path string) (warm bool, err error) {
+func (m *Master) Preload(ctx context.Context, path string) error {
 	source, err := m.readSnapshot(ctx, path)
 	if err != nil {
-		return false, fmt.Errorf("read the checkpoint to preload: %w", err)
+		return fmt.Errorf("read the checkpoint to preload: %w", err)
 	}
 	// Ignore the in-flight records of an unaligned checkpoint. The new program may not have the
 	// edges that they belong to, and the old job's final checkpoint will not contain any.
 	source.IgnoreInFlight()
 	err = m.request(ctx, func(n uint64) jobcore.Event { return jobcore.PreloadStandby{Request: n, Source: source} })
 	if err != nil {
-		return false, fmt.Errorf("preload %s: %w", source.Path, err)
+		return fmt.Errorf("preload %s: %w", source.Path, err)
 	}
-	return m.plan.Preloads, nil
+	return nil
 }
 
 // Promote turns the standby into a regular job that starts from the checkpoint at path, as decided

@@ -276,25 +276,6 @@ func TestPromotion(t *testing.T) {
 	}
 }
 
-// TestReleasedProgramIsCold checks that no preload command is sent to a program that does not
-// support it.
-func TestReleasedProgramIsCold(t *testing.T) {
-	inWorld(t, func(w *world) {
-		program := &counting{}
-		old := w.submit(program.as("count"), withFiles(), nil)
-		next := standbyJobOf(old, program, withFiles())
-		next.plan.Preloads = false
-		if warm, err := next.Preload(w.t.Context(), old.nextCheckpoint().Path); warm || err != nil {
-			t.Fatalf("preload: warm is %v, error %v", warm, err)
-		}
-		w.check(next.Promote(w.t.Context(), old.handOver(), next.Accepted()))
-		program.exact(w)
-		if w.logged("preloaded") > 0 {
-			t.Error("its workers have preloaded state")
-		}
-	})
-}
-
 // TestCancelStandby checks that a cancelled standby ends without affecting the old job, and can no
 // longer be promoted.
 func TestCancelStandby(t *testing.T) {

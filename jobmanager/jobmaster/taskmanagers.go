@@ -1,6 +1,7 @@
 package jobmaster
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -83,7 +84,6 @@ func (m *Master) registered(tm *session.TaskManager) {
 	e.Worker = &execgraph.Worker{
 		TaskManager: tm.ID(), ID: w.WorkerId, Ready: w.Ready, Data: w.DataAddress, Unix: w.UnixAddress,
 		Host: tm.Hello.Host, Machine: tm.Hello.Machine, PID: w.Pid, HostPID: tm.Hello.Pid, Protocol: w.ProtocolVersion,
-		Replays: w.Replays,
 	}
 	m.checkWorkerPort(w.DataAddress)
 	incarnations := map[job.SubtaskID]job.Incarnation{}
@@ -118,7 +118,6 @@ func (m *Master) handleMessage(tm *session.TaskManager, msg *weirpb.FromTaskMana
 		m.core.Send(execgraph.WorkerStarted{Worker: execgraph.Worker{
 			TaskManager: tm.ID(), ID: w.WorkerId, Data: w.DataAddress, Unix: w.UnixAddress, Host: tm.Hello.Host,
 			Machine: tm.Hello.Machine, PID: w.Pid, HostPID: tm.Hello.Pid, Protocol: w.ProtocolVersion,
-			Replays: w.Replays,
 		}})
 	case *weirpb.FromTaskManager_WorkerExited:
 		m.core.Send(m.exitEvent(tm, x.WorkerExited))
@@ -214,7 +213,7 @@ func (m *Master) fromSubtasks(tm *session.TaskManager, f *weirpb.FromSubtasks) {
 		m.core.Send(coordinator.Declined{
 			ID:        stream.CheckpointID(e.Decline.CheckpointId),
 			Execution: executionOf(e.Decline.Subtask, e.Decline.Attempt, inc), Reason: e.Decline.Reason,
-			Suspects: causeOf(e.Decline.Cause, e.Decline.Reason).Suspects,
+			Suspects: e.Decline.Cause.GetSuspects(),
 		})
 	case *weirpb.FromSubtasks_Committed:
 		m.core.Send(coordinator.Committed{
@@ -231,7 +230,7 @@ func (m *Master) fromSubtasks(tm *session.TaskManager, f *weirpb.FromSubtasks) {
 		m.core.Send(preload.Progress{TaskManager: tm.ID(), Round: e.PreloadProgress.Id, Remaining: e.PreloadProgress.RemainingBytes})
 	case *weirpb.FromSubtasks_Answer:
 		if e.Answer.Failure != "" {
-			m.core.Send(coordinator.ReadFailed{Suspects: causeOf(e.Answer.Cause, e.Answer.Failure).Suspects})
+			m.core.Send(coordinator.ReadFailed{Suspects: e.Answer.Cause.GetSuspects()})
 		}
 		m.queries.deliver(e.Answer)
 	case *weirpb.FromSubtasks_Report:
@@ -242,7 +241,7 @@ func (m *Master) fromSubtasks(tm *session.TaskManager, f *weirpb.FromSubtasks) {
 // recordDamage reports damage that an attempt found in the checkpoint from which it was restoring,
 // and the files that it suspects.
 func (m *Master) recordDamage(s *weirpb.SubtaskStatus) {
-	m.shareSuspects(causeOf(s.Cause, s.Failure).Suspects)
+	m.shareSuspects(s.Cause.GetSuspects())
 	if s.DamagedCheckpoint != 0 {
 		m.core.Send(jobcore.DamageFound{Damage: coordinator.Damage{
 			ID: streamID(s.DamagedCheckpoint), Reason: s.Failure, Run: s.DamagedRun, File: s.DamagedFile,
@@ -298,7 +297,7 @@ var statusStates = map[weirpb.SubtaskStatus_State]execgraph.ExecutionState{
 func (m *Master) statusOf(tm *session.TaskManager, s *weirpb.SubtaskStatus, inc job.Incarnation) (execgraph.Status, bool) {
 	state, ok := statusStates[s.State]
 	retry := s.Refused && m.worked[s.FailedUid]
-	cause := causeOf(s.Cause, s.Failure)
+	cause := cmp.Or(s.Cause, &weirpb.Cause{})
 	if cause.LostDeletes && !slices.Contains(m.lostDeletes, s.FailedUid) {
 		m.lostDeletes = append(m.lostDeletes, s.FailedUid)
 	}

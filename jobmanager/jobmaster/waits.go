@@ -26,7 +26,7 @@ func measureWaits(r *stats.Running, waits []api.Wait) {
 			UID: w.UID, Kind: w.Kind, Server: w.Server, Error: w.Error, Call: w.Call, Host: w.Host, TaskManager: w.TaskManager,
 			Duration: time.Duration(w.DurationMS) * time.Millisecond,
 		}
-		long := (w.Call != "" || w.Kind == api.KindBusy) && s.Duration >= api.LongCall
+		long := w.Call != "" && s.Duration >= api.LongCall
 		if long {
 			r.Calls = append(r.Calls, s)
 		}

@@ -13,7 +13,6 @@ func TestMetricsOfWaits(t *testing.T) {
 		{UID: "a", Kind: api.KindSink, Call: "Commit", DurationMS: 6000}:         {1, 0, 0, 0},
 		{UID: "a", Kind: api.KindSink, Call: "Commit", DurationMS: 30_000}:       {1, 1, 0, 0},
 		{UID: "a", Kind: api.KindTransform, Call: "Process", DurationMS: 30_000}: {0, 1, 0, 0},
-		{UID: "a", Kind: api.KindBusy, DurationMS: 30_000}:                       {0, 1, 0, 0},
 		{Kind: api.KindHAStore, Server: "etcd", Error: "it is full"}:             {0, 0, 1, 0},
 		{UID: "a", Kind: api.KindDeploying, DurationMS: 30_000}:                  {0, 0, 0, 1},
 	} {

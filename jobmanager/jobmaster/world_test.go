@@ -120,7 +120,7 @@ type testJob struct {
 	mu           sync.Mutex
 	workers      map[string]*agent // by TaskManager
 	dropCommands bool              // drop all commands for subtasks
-	dropRepairs  bool              // drop RepairRuns, which workers of earlier releases ignore
+	dropRepairs  bool              // drop RepairRuns
 }
 
 // submit accepts and starts a job. edit, if not nil, may change the job's entry first.

@@ -55,15 +55,11 @@ type Facts struct {
 type Surroundings struct {
 	// TaskManagers maps the id of each registered TaskManager to its version.
 	TaskManagers map[string]string
-	// Encryption is the cluster's setting config.S3Encryption.
-	Encryption string
 	// Running has the jobs that have not ended.
 	Running []RunningJob
 	// LeftState is the warning about state that an unknown job of that name has left in the checkpoint
 	// folder, or "".
 	LeftState string
-	// Republishing has the uids of the sinks that publish files twice if an upgrade is rolled back.
-	Republishing []string
 }
 
 // RunningJob is a job that has not ended.

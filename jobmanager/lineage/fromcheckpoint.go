@@ -29,7 +29,7 @@ func (t Table) Supersedes(r *metapb.Upgrade) bool {
 	if known, _ := t.Upgrade(r.TriggerId); known != nil || u == nil {
 		return false
 	}
-	return fromCheckpoint(r) && !fromCheckpoint(u) && !u.ClientStops && u.OldJob == r.OldJob && l.JobId == r.OldJob
+	return fromCheckpoint(r) && !fromCheckpoint(u) && u.OldJob == r.OldJob && l.JobId == r.OldJob
 }
 
 func supersededError() error {

@@ -96,10 +96,6 @@ func (t Table) Assign(r Request, ended map[job.ID]*ha.JobState) (Assignment, err
 		return s == nil || s.Checkpointed()
 	})
 	switch u := InProgress(l); {
-	case u != nil && r.Record.JobId == RestartID(u):
-		// A client of release 0.1 is attempting the same rollback as the cluster.
-		return Assignment{}, api.NewError(api.ErrUnavailable, "UPGRADE_RUNS", "the cluster is rolling the upgrade back",
-			"try again in a moment")
 	case busy && r.Chosen:
 		rec := withoutName(r.Record)
 		return Assignment{Lineage: newLineage(rec), Record: rec, Beside: l.JobId}, nil
@@ -233,6 +229,11 @@ func Uninstalled(l *metapb.Lineage, newest *metapb.JobRecord) (*metapb.Lineage, 
 func Keeps(l *metapb.Lineage, job string) bool {
 	return l != nil && (InProgress(l) != nil || !Recorded(l, job) || scheduleKeeps(l, job) ||
 		l.JobId == job && (l.InstallName != "" || len(l.Jobs) > 1))
+}
+
+// Outdated reports whether the job s has ended because its program is too old, and no job continues it yet.
+func (t Table) Outdated(s *ha.JobState) bool {
+	return s.Result.GetOutdated() && t.Of(s.Record.JobId).GetJobId() == s.Record.JobId
 }
 
 // Without returns a copy of l without the given job, or nil if that was its only job.

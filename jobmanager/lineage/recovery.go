@@ -16,7 +16,6 @@ import (
 	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/internal/snapshot/statecheck"
 	"github.com/weirstream/weir/proto/metapb"
-	"github.com/weirstream/weir/proto/weirpb"
 )
 
 // Recovery asks for a job that continues a lineage from a replica. The lineage keeps its id, which is
@@ -26,8 +25,8 @@ type Recovery struct {
 	Again   bool   // start from the replica even if this cluster has newer state, provided that it has ended here
 	Chosen  bool   // the user has named the snapshot
 	From    string // the replica
-	// Point is the snapshot in the replica. It is nil for the clients of earlier releases, which
-	// continue an ended lineage only with Again.
+	// Point is the snapshot in the replica. It is nil if the request names no replica; an ended
+	// lineage is then continued only with Again.
 	Point *metapb.SnapshotPoint
 	// Words has the flags and arguments of the user's command, for hints.
 	Words []string
@@ -105,7 +104,7 @@ func (d *decision) announceDiverted() {
 // announceRecoveryLosses warns of what a job from a replica may lose, repeat or write to production.
 func (d *decision) announceRecoveryLosses() {
 	if d.Request != nil && d.Request.Recovery != nil {
-		d.warnOfEach(d.Request.Recovery.Warnings(d.Facts.Plan, job.IsDrill(d.Record.Name)))
+		d.warnOfEach(d.Request.Recovery.Warnings(job.IsDrill(d.Record.Name)))
 	}
 }
 
@@ -124,11 +123,8 @@ func (d *decision) productionSnapshot() *metapb.CheckpointMetadata {
 	return d.Snapshot.Metadata
 }
 
-// firstWithCopies is the first version whose connectors know of copies and drills.
-const firstWithCopies = "0.4.0"
-
-// Warnings returns Losses, and what else goes wrong if the program with this plan starts from the replica.
-func (r *Recovery) Warnings(plan *metapb.Plan, drill bool) []string {
+// Warnings returns Losses, and what else goes wrong if a job starts from the replica.
+func (r *Recovery) Warnings(drill bool) []string {
 	if r.Continues != "" {
 		return nil
 	}
@@ -136,15 +132,7 @@ func (r *Recovery) Warnings(plan *metapb.Plan, drill bool) []string {
 	if drill && r.SameTargets {
 		warnings = append(warnings, "the drill has production's arguments, so sinks such as webhooks write to production")
 	}
-	switch built := weirpb.MinorOf(plan.GetWeirVersion()); {
-	case built == 0 || built >= weirpb.MinorOf(firstWithCopies):
-		return warnings
-	case drill:
-		return append(warnings, fmt.Sprintf("the program is built with Weir %s, so its sinks finish the snapshot's transactions "+
-			"in production's targets, if they can reach them", plan.WeirVersion))
-	}
-	return append(warnings, fmt.Sprintf("the program is built with Weir %s, so it reads input files again whose path or time "+
-		"the copy has changed, and its sinks do not check their targets", plan.WeirVersion))
+	return warnings
 }
 
 // Resumption says how a recovery continues its lineage. The zero value starts a job from the replica.

@@ -31,8 +31,7 @@ func DerivedID(from ...string) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// RestartID returns the id of the job that a rollback starts. Clients of release 0.1 derive the
-// same id, so only one job starts if both the client and the cluster roll back.
+// RestartID returns the id of the job that a rollback starts.
 func RestartID(u *metapb.Upgrade) string { return DerivedID(u.NewJob, "again") }
 
 // Last returns the last upgrade of a lineage, or nil.
@@ -70,7 +69,7 @@ func (t Table) Repeated(r *metapb.Upgrade) *metapb.Upgrade {
 	}
 	l := t.Of(r.OldJob)
 	switch u := Last(l); {
-	case u == nil || u.Digest != r.Digest || r.Digest == "":
+	case u == nil || u.Digest != r.Digest:
 	case InProgress(l) != nil:
 		return u
 	case u.OldJob == r.OldJob && l.JobId == u.NewJob && l.State == api.StateFinished && l.Snapshot == "":
@@ -220,7 +219,6 @@ func View(l *metapb.Lineage, u *metapb.Upgrade) *api.Upgrade {
 		RequestedAt: time.UnixMilli(u.RequestedAtMs).UTC(), BlueGreen: u.BlueGreen, OldJob: u.OldJob, NewJob: u.NewJob,
 		Job: l.JobId, Notes: append([]string{}, u.Notes...), KeptState: viewOfKept(u.KeptState, l.JobId),
 	}
-	v.Notes = append(v.Notes, KeptLines(v.KeptState)...) // clients of earlier releases print only these
 	if u.Failure != "" {
 		v.Error = &api.Error{
 			Errors: []string{u.Failure}, Hints: append([]string{}, u.Hints...), Code: u.Code, Kind: u.FailureKind,

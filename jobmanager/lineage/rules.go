@@ -1,7 +1,7 @@
 package lineage
 
 import (
-	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -91,12 +91,10 @@ var rules = []rule{
 	{code: "VIEWS_UNCHECKED", find: (*decision).announceViews},
 	{code: "SCHEDULE_BEHIND", find: (*decision).announceSchedule},
 	{code: "PROGRAM_WARNING", find: (*decision).announceProgram, early: true},
-	{code: "ENCRYPTION_IGNORED", find: (*decision).announceEncryption, early: true},
 	{code: "ARGUMENTS_DIVERTED", find: (*decision).announceDiverted},
 	{code: "NAME_HAS_STATE", find: (*decision).announceLeftState},
 	{code: "SETTINGS_INHERITED", find: (*decision).announceInherited, early: true, limits: limits{ByUpgrade: notice}},
 	{code: "FOLDER_MOVED", find: (*decision).announceMovedFolders, early: true, limits: limits{ByRecovery: notice}},
-	{code: "ROLLBACK_REPEATS", find: (*decision).announceRepublishing, early: true},
 }
 
 // Rules returns the codes of all rules.
@@ -142,7 +140,7 @@ func (d *decision) checkTaskManagers() {
 	const most = 5 // TaskManagers to list by name
 	built := d.Facts.Plan.GetWeirVersion()
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(d.TaskManagers)), func(id string) bool {
-		return weirpb.Serves(d.TaskManagers[id], built) == nil
+		return !errors.Is(weirpb.Serves(d.TaskManagers[id], built), weirpb.ErrTooNew)
 	})
 	if len(names) == 0 {
 		return
@@ -238,18 +236,6 @@ func (d *decision) announceProgram() {
 	}
 }
 
-// firstWithEncryption is the first version of Weir whose programs apply config.S3Encryption.
-const firstWithEncryption = "0.2.0"
-
-// announceEncryption warns of a program that ignores the cluster's encryption of S3 objects.
-func (d *decision) announceEncryption() {
-	built := d.Facts.Plan.GetWeirVersion()
-	if cmp.Or(d.Encryption, "none") != "none" && weirpb.MinorOf(built) < weirpb.MinorOf(firstWithEncryption) {
-		d.warn("the program was built with Weir %s and ignores %s, so its objects get the bucket's "+
-			"default encryption: build it with Weir %s or later", built, config.S3Encryption.Key, firstWithEncryption)
-	}
-}
-
 // announceLeftState warns of a first installation whose name had state before the HA store was lost.
 func (d *decision) announceLeftState() {
 	if d.LeftState != "" {
@@ -260,11 +246,3 @@ func (d *decision) announceLeftState() {
 func (d *decision) announceInherited() { d.warnOfEach(d.Inherited) }
 
 func (d *decision) announceMovedFolders() { d.warnOfEach(d.MovedFolders) }
-
-// announceRepublishing warns of the file sinks of release 0.1, which publish an unfinished file in each
-// job that restores it.
-func (d *decision) announceRepublishing() {
-	for _, uid := range d.Republishing {
-		d.warn("if this upgrade is rolled back, sink %q publishes its unfinished files twice; build the program with Weir 0.2 or later", uid)
-	}
-}

@@ -27,7 +27,7 @@ type scene struct {
 const snapshotPath = "/checkpoints/old/chk-5"
 
 func scenePlan() *metapb.Plan {
-	return &metapb.Plan{Name: "orders", WeirVersion: "0.4.0", Operators: []*metapb.Operator{
+	return &metapb.Plan{Name: "orders", WeirVersion: "0.6.0", Operators: []*metapb.Operator{
 		{Uid: "in", Kind: metapb.OperatorKind_OPERATOR_KIND_SOURCE},
 		{Uid: "out", Kind: metapb.OperatorKind_OPERATOR_KIND_SINK, Commits: true},
 	}}
@@ -123,12 +123,16 @@ func TestRules(t *testing.T) {
 		provoke    func(*scene)
 	}{
 		{"RUNS_BESIDE", "- W - - - - -", func(s *scene) { s.lineage.State = ""; s.choose() }},
-		{"RECOVERY_LOSS", "- - - - - W -", func(s *scene) { s.Plan.WeirVersion = "0.3.0" }},
+		{"RECOVERY_LOSS", "- - - - - W -", func(s *scene) {
+			if s.Kind == ByRecovery {
+				s.Request.Recovery.Losses = []string{"the replica lacks results"}
+			}
+		}},
 		{"DRILL_UNCHECKED", "W W W W W W W", func(s *scene) { s.Record.Name = job.DrillPrefix + "orders" }},
 		{"DRILL_UNCHECKED", "- - - - - - -", func(s *scene) {
 			s.Record.Name, s.Plan.Operators[1].HandlesDrills = job.DrillPrefix+"orders", true
 		}},
-		{VersionMismatch, "W W R W W W -", func(s *scene) { s.TaskManagers = map[string]string{"old": "0.3.0", "new": "0.4.0"} }},
+		{VersionMismatch, "W W R W W W -", func(s *scene) { s.TaskManagers = map[string]string{"old": "0.5.0", "new": "0.6.0"} }},
 		{"JOB_RUNS", "R W W W W R -", (*scene).besideNamesake},
 		{"JOB_RUNS", "R W R W W R -", func(s *scene) { s.besideNamesake(); s.jobs["old"].Result = &metapb.JobResult{} }},
 		{"JOB_RUNS", "W W W W W W -", func(s *scene) { s.besideNamesake(); s.Plan.Args = []string{"other"} }},
@@ -159,16 +163,12 @@ func TestRules(t *testing.T) {
 			s.Record.Config = []*metapb.Setting{{Key: config.SavepointInterval.Key, Value: "1 h"}}
 		}},
 		{"PROGRAM_WARNING", "W W W W W W W", func(s *scene) { s.Plan.Operators[0].Warnings = []string{"it is slow"} }},
-		{"ENCRYPTION_IGNORED", "W W W W W W -", func(s *scene) { s.Encryption, s.Plan.WeirVersion = "sse-kms", "0.1.0-dev" }},
-		{"ENCRYPTION_IGNORED", "- - - - - - -", func(s *scene) { s.Encryption, s.Plan.WeirVersion = "sse-kms", "0.2.0" }},
-		{"ENCRYPTION_IGNORED", "- - - - - - -", func(s *scene) { s.Encryption, s.Plan.WeirVersion = "none", "0.1.0-dev" }},
 		{"ARGUMENTS_DIVERTED", "- W W W W - -", func(s *scene) {
 			s.lineage.ChangedArgs, s.Plan.Args = argsDigest(s.lineage, nil), []string{"production"}
 		}},
 		{"NAME_HAS_STATE", "W W W W W W -", func(s *scene) { s.LeftState = "an unknown job has left state" }},
 		{"SETTINGS_INHERITED", "W W N W W W -", func(s *scene) { s.Inherited = []string{"the rescale is kept"} }},
 		{"FOLDER_MOVED", "W W W W W N -", func(s *scene) { s.MovedFolders = []string{"the folder is not inherited"} }},
-		{"ROLLBACK_REPEATS", "W W W W W W -", func(s *scene) { s.Republishing = []string{"out"} }},
 	}
 	untested := Rules()
 	for _, row := range rows {

@@ -34,6 +34,8 @@ type Jobs struct {
 	Old, New *ha.JobState
 	// OldRuns and NewRuns are true while all subtasks of that job run.
 	OldRuns, NewRuns bool
+	// OldOutdated is true during a rollback if the old program is too old for the cluster.
+	OldOutdated bool
 	// Superseded is true if another upgrade waits for this one to give way; see Table.Supersedes.
 	Superseded bool
 }
@@ -72,9 +74,6 @@ type Action struct {
 	// Deadline is the time by which a Preload action must finish, where zero means no limit. For a Fetch
 	// action it is the deadline of the move, where zero asks only for the placement.
 	Deadline time.Time
-	// Checkpoint, if true, makes a Preload action trigger a checkpoint of the old job instead of
-	// waiting for the next one.
-	Checkpoint bool
 	// Aligned, if true, makes a Check action ignore the checkpoint's in-flight records. The
 	// checkpoint that later stops the old job will not have any.
 	Aligned bool
@@ -95,7 +94,7 @@ const (
 	Cancel        // cancel Job, and retain its newest checkpoint
 	Check         // compare the new program with the newest checkpoint of the old job
 	Start         // accept Record, which starts from Restore
-	Preload       // load the old job's next checkpoint into the standby
+	Preload       // load a fresh checkpoint of the old job into the standby
 	Promote       // start the standby from Restore
 	Fetch         // have Job fetch its state to the hosts on which Record is going to run
 )
@@ -104,9 +103,6 @@ const (
 type Result struct {
 	Err   error    // api.ErrUnavailable marks a temporary error
 	Notes []string // messages for the user from a Check action
-	// Cold is true if a Preload action has found that the new program cannot preload state. All its
-	// state is then restored when it replaces the old job.
-	Cold bool
 	// OriginLost is true if a Check action has found that the snapshot Action.Origin is not whole.
 	OriginLost bool
 }
@@ -171,24 +167,19 @@ func (s step) applyResult(r Result) (Action, bool) {
 	e := new(api.Error)
 	if errors.As(r.Err, &e) && e.Code == NotLoaded {
 		s.notLoaded++
-	} else if kind == Preload && r.Err == nil && s.previous.Checkpoint {
+	} else if kind == Preload && r.Err == nil {
 		s.notLoaded = 0
 	}
 	switch {
-	case kind == Preload && r.Err != nil && s.notLoaded >= maxNotLoaded && !s.u.ClientStops:
+	case kind == Preload && r.Err != nil && s.notLoaded >= maxNotLoaded:
 		return s.enterRollback(failed("the new program can't load the state: " + r.Err.Error())), true
 	case kind == Fetch: // after an error the new job downloads its state itself
 		s.fetched = true
 	case r.Err == nil && kind == Check:
 		s.checked = append([]string{}, r.Notes...)
 		s.originLost = r.OriginLost
-	case r.Err == nil && kind == Preload && s.u.Phase == metapb.Upgrade_PHASE_STANDBY && !s.u.ClientStops &&
-		s.Old.Result == nil:
+	case r.Err == nil && kind == Preload && s.u.Phase == metapb.Upgrade_PHASE_STANDBY && s.Old.Result == nil:
 		took := s.now.Sub(s.began)
-		if r.Cold {
-			return s.enter(metapb.Upgrade_PHASE_STOP,
-				"notice: the new program is built with Weir 0.1, so it loads its state after the switch"), true
-		}
 		if s.rounds.caughtUp(s.now.Sub(time.UnixMilli(s.u.PhaseSinceMs)), took) {
 			return s.enter(metapb.Upgrade_PHASE_STOP,
 				fmt.Sprintf("caught up: job %s is %v behind", s.u.NewJob, took.Round(time.Millisecond))), true
@@ -241,7 +232,7 @@ func (s step) check() Action {
 		s.checked, s.originLost = nil, false
 	}
 	cancel := s.cancels()
-	if (!cancel || !failing(s.Old)) && !s.u.ClientStops {
+	if !cancel || !failing(s.Old) {
 		o := &metapb.Operation{Kind: metapb.Operation_KIND_CHECKPOINT, TriggerId: s.trigger("check")}
 		switch found := findOperation(s.Old, o.TriggerId); {
 		case found == nil:
@@ -335,22 +326,17 @@ func (s step) cancels() bool {
 // standby returns the next action of the STANDBY phase. The new job loads one checkpoint of the old
 // job after another, until little is left to load when it replaces the old job.
 func (s step) standby() Action {
-	switch stop := s.stopOperation(); {
-	case stop != nil && stop.State != metapb.Operation_STATE_FAILED:
-		// A client of release 0.1 has requested the stop.
-		return s.enter(metapb.Upgrade_PHASE_STOP)
+	switch {
 	case s.Old.Result != nil:
 		return s.enterRollback(s.oldEnded())
 	case s.New.Result != nil || s.New.Intent != nil || lastFailure(s.New) != nil:
 		return s.enterRollback(s.newEnded("before the switch"))
-	case s.u.ClientStops:
-		return Action{Kind: Preload, Job: s.u.NewJob}
 	case s.Superseded:
 		return s.enterRollback(supersededError())
 	case s.timedOut():
 		return s.giveUp(failed(fmt.Sprintf("the new program has not caught up within %v", s.timeout())))
 	}
-	a := Action{Kind: Preload, Job: s.u.NewJob, Checkpoint: true}
+	a := Action{Kind: Preload, Job: s.u.NewJob}
 	if s.u.TimeoutMs > 0 {
 		a.Deadline = time.UnixMilli(s.u.PhaseSinceMs).Add(s.timeout())
 	}
@@ -380,8 +366,6 @@ func (s step) stop() Action {
 			Type: metapb.SnapshotType_SNAPSHOT_TYPE_CHECKPOINT, LeaveTimers: s.keepsAllState(),
 		}
 		return Action{Kind: Operate, Job: s.u.OldJob, Operation: o}
-	case stop.State == metapb.Operation_STATE_FAILED && s.u.ClientStops: // the client will retry
-		return s.enter(metapb.Upgrade_PHASE_STANDBY)
 	case stop.State == metapb.Operation_STATE_FAILED && s.Superseded:
 		return s.enterRollback(supersededError())
 	case stop.State == metapb.Operation_STATE_FAILED:
@@ -468,12 +452,6 @@ func (s step) rollback() Action {
 		return Action{}
 	case s.New != nil && s.New.Checkpointed():
 		return s.resume()
-	case s.stopOperation().GetState() == metapb.Operation_STATE_IN_PROGRESS:
-		// A client of release 0.1 has requested the stop.
-		if s.timedOut() && s.previous.Kind != Withdraw {
-			return Action{Kind: Withdraw, Job: s.u.OldJob, Operation: s.stopOperation()}
-		}
-		return Action{}
 	case s.Old.Result == nil && savepoint.GetState() == metapb.Operation_STATE_IN_PROGRESS && s.previous.Kind != Withdraw:
 		// Otherwise the savepoint would be tried again and again.
 		return Action{Kind: Withdraw, Job: s.u.OldJob, Operation: savepoint}
@@ -488,6 +466,12 @@ func (s step) rollback() Action {
 		return s.fail("")
 	case err != nil:
 		return s.notRestarted(err)
+	case s.OldOutdated: // the job of the rollback ends at once, and keeps the state as an outdated job
+		a := s.fail(fmt.Sprintf("job %q does not run, because its old program is too old for the cluster; job %s keeps its state",
+			s.Old.Record.Name, RestartID(s.u)))
+		a.Upgrade.Code = NotStarted
+		a.Upgrade.Hints = append(a.Upgrade.Hints, advice.UpgradeFromLastState(RestartID(s.u), "when the cause is fixed").String())
+		return s.restart(a, s.Old, from)
 	}
 	return s.restart(s.fail(fmt.Sprintf("job %q continues with the old program, as %s", s.Old.Record.Name,
 		RestartID(s.u))), s.Old, from)
@@ -694,9 +678,8 @@ func (s step) keepsAllState() bool {
 	return !s.u.WithoutState && !rec.GetAllowNonRestored()
 }
 
-// stopOperation returns the operation with which this upgrade stops the old job, or nil. A client
-// of release 0.1 may have made several attempts to stop the job. Only the last of them can have
-// succeeded.
+// stopOperation returns the operation with which this upgrade stops the old job, or nil. The HA
+// metadata of release 0.1 may have several attempts, of which only the last can have succeeded.
 func (s step) stopOperation() (stop *metapb.Operation) {
 	for _, o := range s.Old.Operations {
 		if o.Kind == metapb.Operation_KIND_STOP && !o.Drain && strings.HasPrefix(o.TriggerId, s.trigger("")) &&

@@ -98,7 +98,7 @@ func documentation() string {
 			"busy, output or ack), `host`, `taskmanager`, and `operator` for a subtask.", linesOf(stallRows))
 	table(&b, "Standby copies",
 		"Of the leader, only for jobs with `state.standby-copies=1`. Labels: those of the job. The last metric also has `host`, "+
-			"and `reason`: older-program, no-host, no-disk, no-free-slot, building or behind.",
+			"and `reason`: no-host, no-disk, no-free-slot, building or behind.",
 		append(linesOf(copiesRows), linesOf(uncoveredRows)...))
 	table(&b, "Autoscaler",
 		"Of the leader, once [the load of a job is measured](../autoscaling.md). Labels: those of the job, and `operator`.", linesOf(adviceRows))

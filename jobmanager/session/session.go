@@ -145,13 +145,6 @@ func (t *TaskManager) Fetch(epoch uint64, sum []byte) {
 // Ask sends a request to the TaskManager, or to its worker if m names a job, and returns the
 // streamed response. See inspect.Requests.Ask.
 func (t *TaskManager) Ask(ctx context.Context, epoch uint64, m *weirpb.Ask) (io.ReadCloser, error) {
-	if !t.Hello.Answers {
-		return nil, &inspect.Error{
-			Kind: "conflict", Code: "TASKMANAGER_TOO_OLD",
-			Text: fmt.Sprintf("TaskManager %s is of release %s, which does not support this request; "+
-				"restart it with this release", t.ID(), t.Hello.Version),
-		}
-	}
 	return t.questions.Ask(ctx, m, func(m *weirpb.Ask) {
 		t.Send(&weirpb.ToTaskManager{LeaderEpoch: epoch, Message: &weirpb.ToTaskManager_Ask{Ask: m}})
 	})
@@ -206,7 +199,7 @@ func (s *Service) Connect(stream grpc.BidiStreamingServer[weirpb.FromTaskManager
 // refusal returns the reason to refuse a registration, or "" to accept it. final is true if
 // retrying can't help.
 func (s *Service) refusal(l Leader, hello *weirpb.RegisterTaskManager) (reason string, final bool) {
-	mismatch := weirpb.ServesPeer(s.o.Version, hello.Version, hello.ProtocolVersion)
+	mismatch := weirpb.Serves(s.o.Version, hello.Version)
 	switch {
 	case l == nil:
 		return "it does not lead", false

@@ -15,7 +15,7 @@ type leading struct{ Leader }
 // TestRegistrationRefused checks which registrations are refused, and that a refusal is final if
 // retrying can't help. A TaskManager without a cluster id may join any cluster.
 func TestRegistrationRefused(t *testing.T) {
-	s := New(Options{ClusterID: "payments", Version: "0.4.0"})
+	s := New(Options{ClusterID: "payments", Version: "0.6.0"})
 	for _, c := range []struct {
 		name           string
 		change         func(*weirpb.RegisterTaskManager)
@@ -24,10 +24,9 @@ func TestRegistrationRefused(t *testing.T) {
 		{"no cluster named", func(*weirpb.RegisterTaskManager) {}, false, false},
 		{"the same cluster", func(h *weirpb.RegisterTaskManager) { h.ClusterId = "payments" }, false, false},
 		{"another cluster", func(h *weirpb.RegisterTaskManager) { h.ClusterId = "weir" }, true, true},
-		{"the first release", func(h *weirpb.RegisterTaskManager) { h.Version = "0.1.0-dev" }, false, false},
-		{"a protocol before the first release", func(h *weirpb.RegisterTaskManager) { h.ProtocolVersion = 1 }, true, true},
-		{"a newer minor", func(h *weirpb.RegisterTaskManager) { h.Version = "0.5.0" }, true, false},
-		{"a newer protocol", func(h *weirpb.RegisterTaskManager) { h.ProtocolVersion++ }, true, false},
+		{"the previous minor", func(h *weirpb.RegisterTaskManager) { h.Version = "0.5.2" }, false, false},
+		{"an older minor", func(h *weirpb.RegisterTaskManager) { h.Version = "0.4.0" }, true, true},
+		{"a newer minor", func(h *weirpb.RegisterTaskManager) { h.Version = "0.7.0" }, true, false},
 		{"no slots", func(h *weirpb.RegisterTaskManager) { h.Slots = 0 }, true, true},
 		{"no id", func(h *weirpb.RegisterTaskManager) { h.TaskmanagerId = "" }, true, true},
 		{"another host on loopback", func(h *weirpb.RegisterTaskManager) { h.Machine = "elsewhere" }, true, true},

@@ -15,7 +15,7 @@ func (k *Submissions) checkDelivery(src *SnapshotSource, rec *metapb.JobRecord, 
 	if err != nil {
 		return err
 	}
-	d := restore.Delivery{Version: g.Plan.WeirVersion, NoStore: settings.AllInline}
+	d := restore.Delivery{NoStore: settings.AllInline}
 	if k.MaxSlots != nil {
 		d.Slots = k.MaxSlots()
 	}

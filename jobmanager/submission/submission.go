@@ -54,11 +54,8 @@ func (k *Submissions) Prepare(ctx context.Context, s Submission) (*metapb.JobRec
 	if err := s.ID.Validate(); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
-	if err := weirpb.Serves(k.Version, s.Plan.GetWeirVersion()); err != nil {
-		return nil, nil, api.NewError(api.ErrIncompatible, "VERSION_MISMATCH",
-			"the cluster can't run the job's program: "+err.Error(),
-			"build the job with version "+k.Version+" of the module github.com/weirstream/weir",
-			"or upgrade the cluster first")
+	if err := k.CheckVersion(s.Plan); err != nil {
+		return nil, nil, err
 	}
 	chosen, err := SettingsOf(k.Settings, s.Plan, s.Settings, k.Storage)
 	if err = cmp.Or(err, config.CheckContinued(s.Settings)); err != nil {
@@ -93,6 +90,23 @@ func (k *Submissions) Prepare(ctx context.Context, s Submission) (*metapb.JobRec
 			"-D "+config.CheckpointDir.Key+"=FOLDER, one that the JobManager and all TaskManagers can write")
 	}
 	return rec, g, nil
+}
+
+// ProgramTooOld is the code of the error for a program that must be built again.
+const ProgramTooOld = "PROGRAM_TOO_OLD"
+
+// CheckVersion refuses the program with this plan unless the cluster serves its version.
+func (k *Submissions) CheckVersion(plan *metapb.Plan) error {
+	err := weirpb.Serves(k.Version, plan.GetWeirVersion())
+	if err == nil {
+		return nil
+	}
+	text := "the cluster can't run the job's program: " + err.Error()
+	build := "build the job with version " + k.Version + " of the module github.com/weirstream/weir"
+	if errors.Is(err, weirpb.ErrTooOld) {
+		return api.NewError(api.ErrIncompatible, ProgramTooOld, text, build)
+	}
+	return api.NewError(api.ErrIncompatible, "VERSION_MISMATCH", text, build, "or upgrade the cluster first")
 }
 
 // CheckWritable returns an error if snapshots can't be written below folder. The check creates the

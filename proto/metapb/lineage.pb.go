@@ -750,10 +750,9 @@ type Upgrade struct {
 	Savepoint      bool                   `protobuf:"varint,8,opt,name=savepoint,proto3" json:"savepoint,omitempty"`                           // a savepoint is taken before the stop
 	WithoutState   bool                   `protobuf:"varint,9,opt,name=without_state,json=withoutState,proto3" json:"without_state,omitempty"` // the new job starts empty
 	MayCancel      Upgrade_Cancel         `protobuf:"varint,10,opt,name=may_cancel,json=mayCancel,proto3,enum=weir.meta.v1.Upgrade_Cancel" json:"may_cancel,omitempty"`
-	Cancel         bool                   `protobuf:"varint,11,opt,name=cancel,proto3" json:"cancel,omitempty"`                              // the old job is cancelled instead of stopped
-	ClientStops    bool                   `protobuf:"varint,12,opt,name=client_stops,json=clientStops,proto3" json:"client_stops,omitempty"` // a client that has sent "follow": true stops the old job itself
-	OldEnded       bool                   `protobuf:"varint,13,opt,name=old_ended,json=oldEnded,proto3" json:"old_ended,omitempty"`          // the old job had ended before the upgrade
-	TimeoutMs      int64                  `protobuf:"varint,14,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`       // timeout of each phase; 0 = none
+	Cancel         bool                   `protobuf:"varint,11,opt,name=cancel,proto3" json:"cancel,omitempty"`                        // the old job is cancelled instead of stopped
+	OldEnded       bool                   `protobuf:"varint,13,opt,name=old_ended,json=oldEnded,proto3" json:"old_ended,omitempty"`    // the old job had ended before the upgrade
+	TimeoutMs      int64                  `protobuf:"varint,14,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // timeout of each phase; 0 = none
 	PhaseSinceMs   int64                  `protobuf:"varint,15,opt,name=phase_since_ms,json=phaseSinceMs,proto3" json:"phase_since_ms,omitempty"`
 	RequestedAtMs  int64                  `protobuf:"varint,16,opt,name=requested_at_ms,json=requestedAtMs,proto3" json:"requested_at_ms,omitempty"`
 	Notes          []string               `protobuf:"bytes,17,rep,name=notes,proto3" json:"notes,omitempty"` // for the user, one line each
@@ -871,13 +870,6 @@ func (x *Upgrade) GetMayCancel() Upgrade_Cancel {
 func (x *Upgrade) GetCancel() bool {
 	if x != nil {
 		return x.Cancel
-	}
-	return false
-}
-
-func (x *Upgrade) GetClientStops() bool {
-	if x != nil {
-		return x.ClientStops
 	}
 	return false
 }
@@ -1133,7 +1125,7 @@ const file_proto_metapb_lineage_proto_rawDesc = "" +
 	"\x04held\x18\v \x01(\bR\x04held\x12!\n" +
 	"\flost_deletes\x18\f \x03(\tR\vlostDeletes\x12\x15\n" +
 	"\x06run_id\x18\r \x01(\tR\x05runId\x12\x1c\n" +
-	"\telsewhere\x18\x0e \x01(\bR\telsewhere\"\xac\b\n" +
+	"\telsewhere\x18\x0e \x01(\bR\telsewhere\"\x8f\b\n" +
 	"\aUpgrade\x12\x1d\n" +
 	"\n" +
 	"trigger_id\x18\x01 \x01(\tR\ttriggerId\x12\x16\n" +
@@ -1149,8 +1141,7 @@ const file_proto_metapb_lineage_proto_rawDesc = "" +
 	"\n" +
 	"may_cancel\x18\n" +
 	" \x01(\x0e2\x1c.weir.meta.v1.Upgrade.CancelR\tmayCancel\x12\x16\n" +
-	"\x06cancel\x18\v \x01(\bR\x06cancel\x12!\n" +
-	"\fclient_stops\x18\f \x01(\bR\vclientStops\x12\x1b\n" +
+	"\x06cancel\x18\v \x01(\bR\x06cancel\x12\x1b\n" +
 	"\told_ended\x18\r \x01(\bR\boldEnded\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x0e \x01(\x03R\ttimeoutMs\x12$\n" +
@@ -1179,7 +1170,7 @@ const file_proto_metapb_lineage_proto_rawDesc = "" +
 	"\fCANCEL_NEVER\x10\x00\x12\x1d\n" +
 	"\x19CANCEL_WITHOUT_CHECKPOINT\x10\x01\x12\x12\n" +
 	"\x0eCANCEL_FAILING\x10\x02\x12\x11\n" +
-	"\rCANCEL_ALWAYS\x10\x03\"\xbd\x02\n" +
+	"\rCANCEL_ALWAYS\x10\x03J\x04\b\f\x10\r\"\xbd\x02\n" +
 	"\tRetention\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\tR\x06folder\x12 \n" +

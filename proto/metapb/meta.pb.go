@@ -610,35 +610,14 @@ type Plan struct {
 	Defaults []*Setting `protobuf:"bytes,9,rep,name=defaults,proto3" json:"defaults,omitempty"`
 	// Version of the runtime that the program embeds, such as "0.1.0". Empty if unknown.
 	WeirVersion string `protobuf:"bytes,10,opt,name=weir_version,json=weirVersion,proto3" json:"weir_version,omitempty"`
-	// Whether the program's workers inherit their connection to the TaskManager. Workers of older
-	// programs connect to a socket path.
-	InheritsSocket bool `protobuf:"varint,11,opt,name=inherits_socket,json=inheritsSocket,proto3" json:"inherits_socket,omitempty"`
-	BlueGreen      bool `protobuf:"varint,20,opt,name=blue_green,json=blueGreen,proto3" json:"blue_green,omitempty"` // only in plans of release 0.1, which must keep their hash; not used
-	// Whether the program's workers understand Preload. Workers of older programs restore their state
-	// at the switch of a blue/green upgrade.
-	Preloads bool `protobuf:"varint,21,opt,name=preloads,proto3" json:"preloads,omitempty"`
-	// Whether the program converts stored values schema by schema (Schema.successor). An older
-	// program converts each value directly to its own schema.
-	ReplaysSchemas bool `protobuf:"varint,30,opt,name=replays_schemas,json=replaysSchemas,proto3" json:"replays_schemas,omitempty"`
 	// Whether a forward input stays a forward input whenever both vertices have the same number of
 	// subtasks. In older plans it is rebalanced unless both operators also have the same
 	// Operator.parallelism.
 	ForwardsEqualParallelism bool `protobuf:"varint,31,opt,name=forwards_equal_parallelism,json=forwardsEqualParallelism,proto3" json:"forwards_equal_parallelism,omitempty"`
 	// Schemes of the optional object stores that the program imports, such as "gs", sorted.
-	Stores []string `protobuf:"bytes,32,rep,name=stores,proto3" json:"stores,omitempty"`
-	// Whether the program finds a stored field under one of its former names. An older program drops
-	// the field, and starts its own at zero.
-	ReversesRenames bool `protobuf:"varint,50,opt,name=reverses_renames,json=reversesRenames,proto3" json:"reverses_renames,omitempty"`
-	// Whether the program's workers understand Preload.files_only and Preload.reports_progress, and
-	// end a Preload when the next one arrives. An older program moves before it has its state.
-	PreloadsFiles bool `protobuf:"varint,51,opt,name=preloads_files,json=preloadsFiles,proto3" json:"preloads_files,omitempty"`
-	// Whether the program's workers understand Preload.copies. An older program has no standby copies.
-	KeepsCopies bool `protobuf:"varint,52,opt,name=keeps_copies,json=keepsCopies,proto3" json:"keeps_copies,omitempty"`
-	// Whether the program understands Schema.values. An older program must be able to convert the
-	// values of all schemas.
-	DiscardsValues bool `protobuf:"varint,53,opt,name=discards_values,json=discardsValues,proto3" json:"discards_values,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	Stores        []string `protobuf:"bytes,32,rep,name=stores,proto3" json:"stores,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Plan) Reset() {
@@ -741,34 +720,6 @@ func (x *Plan) GetWeirVersion() string {
 	return ""
 }
 
-func (x *Plan) GetInheritsSocket() bool {
-	if x != nil {
-		return x.InheritsSocket
-	}
-	return false
-}
-
-func (x *Plan) GetBlueGreen() bool {
-	if x != nil {
-		return x.BlueGreen
-	}
-	return false
-}
-
-func (x *Plan) GetPreloads() bool {
-	if x != nil {
-		return x.Preloads
-	}
-	return false
-}
-
-func (x *Plan) GetReplaysSchemas() bool {
-	if x != nil {
-		return x.ReplaysSchemas
-	}
-	return false
-}
-
 func (x *Plan) GetForwardsEqualParallelism() bool {
 	if x != nil {
 		return x.ForwardsEqualParallelism
@@ -781,34 +732,6 @@ func (x *Plan) GetStores() []string {
 		return x.Stores
 	}
 	return nil
-}
-
-func (x *Plan) GetReversesRenames() bool {
-	if x != nil {
-		return x.ReversesRenames
-	}
-	return false
-}
-
-func (x *Plan) GetPreloadsFiles() bool {
-	if x != nil {
-		return x.PreloadsFiles
-	}
-	return false
-}
-
-func (x *Plan) GetKeepsCopies() bool {
-	if x != nil {
-		return x.KeepsCopies
-	}
-	return false
-}
-
-func (x *Plan) GetDiscardsValues() bool {
-	if x != nil {
-		return x.DiscardsValues
-	}
-	return false
 }
 
 type Setting struct {
@@ -889,7 +812,6 @@ type Operator struct {
 	// only on types, such as "windows of 1m0s in slices". State with a different shape is
 	// incompatible.
 	StateShape string `protobuf:"bytes,11,opt,name=state_shape,json=stateShape,proto3" json:"state_shape,omitempty"`
-	NoSwitch   string `protobuf:"bytes,12,opt,name=no_switch,json=noSwitch,proto3" json:"no_switch,omitempty"` // only in plans of release 0.1, which must keep their hash; not used
 	// For a keyed operator, whether its input has event time. For other operators, whether they
 	// assign event time. Absent if unknown.
 	EventTime *bool `protobuf:"varint,30,opt,name=event_time,json=eventTime,proto3,oneof" json:"event_time,omitempty"`
@@ -1019,13 +941,6 @@ func (x *Operator) GetCommits() bool {
 func (x *Operator) GetStateShape() string {
 	if x != nil {
 		return x.StateShape
-	}
-	return ""
-}
-
-func (x *Operator) GetNoSwitch() string {
-	if x != nil {
-		return x.NoSwitch
 	}
 	return ""
 }
@@ -3285,7 +3200,6 @@ type Incarnation struct {
 	Taskmanagers  []string               `protobuf:"bytes,13,rep,name=taskmanagers,proto3" json:"taskmanagers,omitempty"`                        // by slot: where subtask i of every vertex runs
 	Addresses     []string               `protobuf:"bytes,14,rep,name=addresses,proto3" json:"addresses,omitempty"`                              // by slot: the worker's host:port for data connections, or ""
 	DeployedAtMs  int64                  `protobuf:"varint,15,opt,name=deployed_at_ms,json=deployedAtMs,proto3" json:"deployed_at_ms,omitempty"` // when this incarnation was deployed; 0 = unknown
-	Replays       bool                   `protobuf:"varint,16,opt,name=replays,proto3" json:"replays,omitempty"`                                 // its workers can name and skip records
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3416,13 +3330,6 @@ func (x *Incarnation) GetDeployedAtMs() int64 {
 		return x.DeployedAtMs
 	}
 	return 0
-}
-
-func (x *Incarnation) GetReplays() bool {
-	if x != nil {
-		return x.Replays
-	}
-	return false
 }
 
 // RegionIncarnation is the latest deployment of a failover region. Regions are deployed separately,
@@ -5030,8 +4937,10 @@ type JobResult struct {
 	// known to have committed. Empty for a FINISHED job, and before release 0.3.
 	Committed map[string]uint64 `protobuf:"bytes,11,rep,name=committed,proto3" json:"committed,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The job has ended because its storage folder was copied or moved. Only a start continues it.
-	Held          bool     `protobuf:"varint,30,opt,name=held,proto3" json:"held,omitempty"`
-	LostDeletes   []string `protobuf:"bytes,31,rep,name=lost_deletes,json=lostDeletes,proto3" json:"lost_deletes,omitempty"` // uids of the sources that have failed with Cause.lost_deletes
+	Held        bool     `protobuf:"varint,30,opt,name=held,proto3" json:"held,omitempty"`
+	LostDeletes []string `protobuf:"bytes,31,rep,name=lost_deletes,json=lostDeletes,proto3" json:"lost_deletes,omitempty"` // uids of the sources that have failed with Cause.lost_deletes
+	// The job has ended because its program is too old for the cluster, and waits for a rebuilt one.
+	Outdated      bool `protobuf:"varint,32,opt,name=outdated,proto3" json:"outdated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5155,6 +5064,13 @@ func (x *JobResult) GetLostDeletes() []string {
 		return x.LostDeletes
 	}
 	return nil
+}
+
+func (x *JobResult) GetOutdated() bool {
+	if x != nil {
+		return x.Outdated
+	}
+	return false
 }
 
 // ClusterRecord is stored at the key "cluster". Its incarnation is a random id; epochs are
@@ -5725,7 +5641,7 @@ var File_proto_metapb_meta_proto protoreflect.FileDescriptor
 
 const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x17proto/metapb/meta.proto\x12\fweir.meta.v1\"\xfc\x05\n" +
+	"\x17proto/metapb/meta.proto\x12\fweir.meta.v1\"\xef\x03\n" +
 	"\x04Plan\x12%\n" +
 	"\x0eformat_version\x18\x01 \x01(\rR\rformatVersion\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -5737,22 +5653,13 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x06params\x18\b \x03(\v2\x15.weir.meta.v1.SettingR\x06params\x121\n" +
 	"\bdefaults\x18\t \x03(\v2\x15.weir.meta.v1.SettingR\bdefaults\x12!\n" +
 	"\fweir_version\x18\n" +
-	" \x01(\tR\vweirVersion\x12'\n" +
-	"\x0finherits_socket\x18\v \x01(\bR\x0einheritsSocket\x12\x1d\n" +
-	"\n" +
-	"blue_green\x18\x14 \x01(\bR\tblueGreen\x12\x1a\n" +
-	"\bpreloads\x18\x15 \x01(\bR\bpreloads\x12'\n" +
-	"\x0freplays_schemas\x18\x1e \x01(\bR\x0ereplaysSchemas\x12<\n" +
+	" \x01(\tR\vweirVersion\x12<\n" +
 	"\x1aforwards_equal_parallelism\x18\x1f \x01(\bR\x18forwardsEqualParallelism\x12\x16\n" +
-	"\x06stores\x18  \x03(\tR\x06stores\x12)\n" +
-	"\x10reverses_renames\x182 \x01(\bR\x0freversesRenames\x12%\n" +
-	"\x0epreloads_files\x183 \x01(\bR\rpreloadsFiles\x12!\n" +
-	"\fkeeps_copies\x184 \x01(\bR\vkeepsCopies\x12'\n" +
-	"\x0fdiscards_values\x185 \x01(\bR\x0ediscardsValues\"I\n" +
+	"\x06stores\x18  \x03(\tR\x06storesJ\x04\b\v\x10\fJ\x04\b\x14\x10\x15J\x04\b\x15\x10\x16J\x04\b\x1e\x10\x1fJ\x04\b2\x106\"I\n" +
 	"\aSetting\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x16\n" +
-	"\x06origin\x18\x03 \x01(\tR\x06origin\"\xb7\x05\n" +
+	"\x06origin\x18\x03 \x01(\tR\x06origin\"\xa0\x05\n" +
 	"\bOperator\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
@@ -5767,8 +5674,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\acommits\x18\n" +
 	" \x01(\bR\acommits\x12\x1f\n" +
 	"\vstate_shape\x18\v \x01(\tR\n" +
-	"stateShape\x12\x1b\n" +
-	"\tno_switch\x18\f \x01(\tR\bnoSwitch\x12\"\n" +
+	"stateShape\x12\"\n" +
 	"\n" +
 	"event_time\x18\x1e \x01(\bH\x00R\teventTime\x88\x01\x01\x12\x1c\n" +
 	"\tconnector\x18\x1f \x01(\tR\tconnector\x12\x18\n" +
@@ -5780,7 +5686,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x04view\x18$ \x01(\tR\x04view\x12\x1a\n" +
 	"\bwarnings\x18% \x03(\tR\bwarnings\x12%\n" +
 	"\x0ehandles_drills\x18& \x01(\bR\rhandlesDrillsB\r\n" +
-	"\v_event_time\"\xdd\x01\n" +
+	"\v_event_timeJ\x04\b\f\x10\r\"\xdd\x01\n" +
 	"\x05Input\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\rR\x04from\x12>\n" +
 	"\fdistribution\x18\x02 \x01(\x0e2\x1a.weir.meta.v1.DistributionR\fdistribution\x12\x1f\n" +
@@ -6017,7 +5923,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x0ftriggered_at_ms\x18\x03 \x01(\x03R\rtriggeredAtMs\x12\x19\n" +
 	"\bjob_name\x18\x04 \x01(\tR\ajobName\x12,\n" +
 	"\x12edited_plan_sha256\x18\x05 \x01(\fR\x10editedPlanSha256\x12#\n" +
-	"\rmoved_sources\x18\x06 \x03(\tR\fmovedSources\"\xcf\x04\n" +
+	"\rmoved_sources\x18\x06 \x03(\tR\fmovedSources\"\xbb\x04\n" +
 	"\vIncarnation\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12!\n" +
 	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x12;\n" +
@@ -6033,8 +5939,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\aregions\x18\f \x03(\v2\x1f.weir.meta.v1.RegionIncarnationR\aregions\x12\"\n" +
 	"\ftaskmanagers\x18\r \x03(\tR\ftaskmanagers\x12\x1c\n" +
 	"\taddresses\x18\x0e \x03(\tR\taddresses\x12$\n" +
-	"\x0edeployed_at_ms\x18\x0f \x01(\x03R\fdeployedAtMs\x12\x18\n" +
-	"\areplays\x18\x10 \x01(\bR\areplaysJ\x04\b\a\x10\b\"\xaa\x01\n" +
+	"\x0edeployed_at_ms\x18\x0f \x01(\x03R\fdeployedAtMsJ\x04\b\a\x10\bJ\x04\b\x10\x10\x11\"\xaa\x01\n" +
 	"\x11RegionIncarnation\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12!\n" +
 	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x12\x18\n" +
@@ -6211,7 +6116,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\vKIND_CANCEL\x10\x01\x12\r\n" +
 	"\tKIND_STOP\x10\x02\x12\x12\n" +
 	"\x0eKIND_SAVEPOINT\x10\x03\x12\x10\n" +
-	"\fKIND_RESCALE\x10\x04J\x04\b\x04\x10\x05\"\xf6\x03\n" +
+	"\fKIND_RESCALE\x10\x04J\x04\b\x04\x10\x05\"\x92\x04\n" +
 	"\tJobResult\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x1f\n" +
 	"\vduration_ms\x18\x02 \x01(\x03R\n" +
@@ -6227,7 +6132,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\tfollowing\x18\t \x01(\bR\tfollowing\x12D\n" +
 	"\tcommitted\x18\v \x03(\v2&.weir.meta.v1.JobResult.CommittedEntryR\tcommitted\x12\x12\n" +
 	"\x04held\x18\x1e \x01(\bR\x04held\x12!\n" +
-	"\flost_deletes\x18\x1f \x03(\tR\vlostDeletes\x1a<\n" +
+	"\flost_deletes\x18\x1f \x03(\tR\vlostDeletes\x12\x1a\n" +
+	"\boutdated\x18  \x01(\bR\boutdated\x1a<\n" +
 	"\x0eCommittedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"Z\n" +

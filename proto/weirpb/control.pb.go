@@ -1,5 +1,5 @@
 // The control protocol between JobManager, TaskManager agents and workers. It carries no data
-// records. The protocol of every earlier release is still served (protocol_version).
+// records. version.go says which releases work together.
 //
 // Two numbers fence the protocol. Every message of a JobManager carries its leader_epoch, and every
 // message of a subtask carries its attempt (the deploying epoch and a counter). Messages with an
@@ -1691,12 +1691,10 @@ type RegisterTaskManager struct {
 	// An ip:port on which the process accepts connections without sending anything. If connections
 	// are refused there, the process has exited. Empty if there is no such port.
 	PresenceAddress string `protobuf:"bytes,14,opt,name=presence_address,json=presenceAddress,proto3" json:"presence_address,omitempty"`
-	Answers         bool   `protobuf:"varint,15,opt,name=answers,proto3" json:"answers,omitempty"`                                    // it handles Ask; older releases do not
 	MetricsAddress  string `protobuf:"bytes,16,opt,name=metrics_address,json=metricsAddress,proto3" json:"metrics_address,omitempty"` // host:port of its /metrics; "": it has none
 	Cpus            uint32 `protobuf:"varint,17,opt,name=cpus,proto3" json:"cpus,omitempty"`                                          // CPUs of the host
 	HostMemoryBytes uint64 `protobuf:"varint,18,opt,name=host_memory_bytes,json=hostMemoryBytes,proto3" json:"host_memory_bytes,omitempty"`
 	Stopping        bool   `protobuf:"varint,19,opt,name=stopping,proto3" json:"stopping,omitempty"`                                     // as in Heartbeat
-	Probes          bool   `protobuf:"varint,20,opt,name=probes,proto3" json:"probes,omitempty"`                                         // it handles ProbeStore; older releases do not
 	DrainTimeoutMs  uint32 `protobuf:"varint,21,opt,name=drain_timeout_ms,json=drainTimeoutMs,proto3" json:"drain_timeout_ms,omitempty"` // as in Heartbeat
 	Node            string `protobuf:"bytes,22,opt,name=node,proto3" json:"node,omitempty"`                                              // taskmanager.node; "": the host is a machine of its own
 	unknownFields   protoimpl.UnknownFields
@@ -1831,13 +1829,6 @@ func (x *RegisterTaskManager) GetPresenceAddress() string {
 	return ""
 }
 
-func (x *RegisterTaskManager) GetAnswers() bool {
-	if x != nil {
-		return x.Answers
-	}
-	return false
-}
-
 func (x *RegisterTaskManager) GetMetricsAddress() string {
 	if x != nil {
 		return x.MetricsAddress
@@ -1862,13 +1853,6 @@ func (x *RegisterTaskManager) GetHostMemoryBytes() uint64 {
 func (x *RegisterTaskManager) GetStopping() bool {
 	if x != nil {
 		return x.Stopping
-	}
-	return false
-}
-
-func (x *RegisterTaskManager) GetProbes() bool {
-	if x != nil {
-		return x.Probes
 	}
 	return false
 }
@@ -1900,7 +1884,6 @@ type RunningWorker struct {
 	Ended           []*InputEnded          `protobuf:"bytes,9,rep,name=ended,proto3" json:"ended,omitempty"`                                              // subtasks that have come to the end of their input
 	Committed       []*Committed           `protobuf:"bytes,10,rep,name=committed,proto3" json:"committed,omitempty"`                                     // the last commit of each subtask
 	ProtocolVersion uint32                 `protobuf:"varint,11,opt,name=protocol_version,json=protocolVersion,proto3" json:"protocol_version,omitempty"` // as in WorkerStarted
-	Replays         bool                   `protobuf:"varint,12,opt,name=replays,proto3" json:"replays,omitempty"`                                        // as in WorkerStarted
 	Copies          []uint32               `protobuf:"varint,13,rep,packed,name=copies,proto3" json:"copies,omitempty"`                                   // the subtask indexes of its last Preload with copies
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -2011,13 +1994,6 @@ func (x *RunningWorker) GetProtocolVersion() uint32 {
 		return x.ProtocolVersion
 	}
 	return 0
-}
-
-func (x *RunningWorker) GetReplays() bool {
-	if x != nil {
-		return x.Replays
-	}
-	return false
 }
 
 func (x *RunningWorker) GetCopies() []uint32 {
@@ -2340,8 +2316,7 @@ type WorkerStarted struct {
 	DataAddress     string                 `protobuf:"bytes,3,opt,name=data_address,json=dataAddress,proto3" json:"data_address,omitempty"`              // host:port or Unix socket on which the worker accepts data connections
 	WorkerId        uint64                 `protobuf:"varint,4,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`                      // StartWorker.worker_id
 	UnixAddress     string                 `protobuf:"bytes,5,opt,name=unix_address,json=unixAddress,proto3" json:"unix_address,omitempty"`              // the data address for workers on the same host, or ""
-	ProtocolVersion uint32                 `protobuf:"varint,6,opt,name=protocol_version,json=protocolVersion,proto3" json:"protocol_version,omitempty"` // the worker's version; 0 if an older TaskManager omits it
-	Replays         bool                   `protobuf:"varint,7,opt,name=replays,proto3" json:"replays,omitempty"`                                        // AttachWorker.replays
+	ProtocolVersion uint32                 `protobuf:"varint,6,opt,name=protocol_version,json=protocolVersion,proto3" json:"protocol_version,omitempty"` // the worker's version
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2416,13 +2391,6 @@ func (x *WorkerStarted) GetProtocolVersion() uint32 {
 		return x.ProtocolVersion
 	}
 	return 0
-}
-
-func (x *WorkerStarted) GetReplays() bool {
-	if x != nil {
-		return x.Replays
-	}
-	return false
 }
 
 type WorkerExited struct {
@@ -2776,9 +2744,10 @@ type Registered struct {
 	ClusterIncarnation  string                 `protobuf:"bytes,1,opt,name=cluster_incarnation,json=clusterIncarnation,proto3" json:"cluster_incarnation,omitempty"`
 	HeartbeatIntervalMs uint32                 `protobuf:"varint,2,opt,name=heartbeat_interval_ms,json=heartbeatIntervalMs,proto3" json:"heartbeat_interval_ms,omitempty"`
 	HeartbeatTimeoutMs  uint32                 `protobuf:"varint,3,opt,name=heartbeat_timeout_ms,json=heartbeatTimeoutMs,proto3" json:"heartbeat_timeout_ms,omitempty"`
-	SendsDrainStatus    bool                   `protobuf:"varint,4,opt,name=sends_drain_status,json=sendsDrainStatus,proto3" json:"sends_drain_status,omitempty"` // older releases do not
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Always true. A TaskManager of 0.5 would otherwise end its drain early; no later one reads it.
+	SendsDrainStatus bool `protobuf:"varint,4,opt,name=sends_drain_status,json=sendsDrainStatus,proto3" json:"sends_drain_status,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Registered) Reset() {
@@ -2959,7 +2928,7 @@ type StartWorker struct {
 	// Whether connections to workers on other hosts use TLS. Set by the TaskManager, which knows
 	// if the cluster has certificates.
 	RecordsTls     bool   `protobuf:"varint,11,opt,name=records_tls,json=recordsTls,proto3" json:"records_tls,omitempty"`
-	StallTimeoutMs uint32 `protobuf:"varint,12,opt,name=stall_timeout_ms,json=stallTimeoutMs,proto3" json:"stall_timeout_ms,omitempty"` // jobmanager.stall-timeout; 0 from older JobManagers
+	StallTimeoutMs uint32 `protobuf:"varint,12,opt,name=stall_timeout_ms,json=stallTimeoutMs,proto3" json:"stall_timeout_ms,omitempty"` // jobmanager.stall-timeout
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3355,10 +3324,6 @@ type AttachWorker struct {
 	PlanSha256      []byte                 `protobuf:"bytes,7,opt,name=plan_sha256,json=planSha256,proto3" json:"plan_sha256,omitempty"`
 	PlanDifference  string                 `protobuf:"bytes,8,opt,name=plan_difference,json=planDifference,proto3" json:"plan_difference,omitempty"` // empty, or the first operator that differs from StartWorker.plan
 	UnixAddress     string                 `protobuf:"bytes,9,opt,name=unix_address,json=unixAddress,proto3" json:"unix_address,omitempty"`
-	RecordsTls      bool                   `protobuf:"varint,10,opt,name=records_tls,json=recordsTls,proto3" json:"records_tls,omitempty"` // it obeys StartWorker.records_tls; older programs do not
-	Answers         bool                   `protobuf:"varint,11,opt,name=answers,proto3" json:"answers,omitempty"`                         // it handles Ask; older programs do not
-	Replays         bool                   `protobuf:"varint,12,opt,name=replays,proto3" json:"replays,omitempty"`                         // it obeys Deploy.replay; older programs do not
-	Pings           bool                   `protobuf:"varint,13,opt,name=pings,proto3" json:"pings,omitempty"`                             // it answers each Heartbeat; older programs do not
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -3454,34 +3419,6 @@ func (x *AttachWorker) GetUnixAddress() string {
 		return x.UnixAddress
 	}
 	return ""
-}
-
-func (x *AttachWorker) GetRecordsTls() bool {
-	if x != nil {
-		return x.RecordsTls
-	}
-	return false
-}
-
-func (x *AttachWorker) GetAnswers() bool {
-	if x != nil {
-		return x.Answers
-	}
-	return false
-}
-
-func (x *AttachWorker) GetReplays() bool {
-	if x != nil {
-		return x.Replays
-	}
-	return false
-}
-
-func (x *AttachWorker) GetPings() bool {
-	if x != nil {
-		return x.Pings
-	}
-	return false
 }
 
 type ToWorker struct {
@@ -3646,7 +3583,7 @@ type WorkerAccepted struct {
 	// Folder for the worker's copies of the files of checkpoints. It outlives the worker, and the folders
 	// beside it are those of other workers.
 	CacheDir           string `protobuf:"bytes,4,opt,name=cache_dir,json=cacheDir,proto3" json:"cache_dir,omitempty"`
-	HeartbeatTimeoutMs uint32 `protobuf:"varint,5,opt,name=heartbeat_timeout_ms,json=heartbeatTimeoutMs,proto3" json:"heartbeat_timeout_ms,omitempty"` // the cluster's; 0 from older TaskManagers
+	HeartbeatTimeoutMs uint32 `protobuf:"varint,5,opt,name=heartbeat_timeout_ms,json=heartbeatTimeoutMs,proto3" json:"heartbeat_timeout_ms,omitempty"` // the cluster's
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -4813,7 +4750,7 @@ func (*EndCarefulReplay) Descriptor() ([]byte, []int) {
 
 // SnapshotRef names the _metadata that has the bulk of a Deploy's state: the entries of operator
 // states (see EntrySpan), inline runs (found by id and digest) and inline records in flight (found
-// by digest). Programs understand it from version 0.2 on.
+// by digest).
 type SnapshotRef struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Folder   string                 `protobuf:"bytes,1,opt,name=folder,proto3" json:"folder,omitempty"`               // absolute
@@ -5194,7 +5131,7 @@ type RestoredChannel struct {
 	FirstGroup uint32                 `protobuf:"varint,4,opt,name=first_group,json=firstGroup,proto3" json:"first_group,omitempty"` // on a hash edge: only records in the old subtask's key groups are valid
 	LastGroup  uint32                 `protobuf:"varint,5,opt,name=last_group,json=lastGroup,proto3" json:"last_group,omitempty"`
 	// Identifies the state among those of all snapshots of a lineage, so that its records can be named
-	// and skipped. Older JobManagers send none.
+	// and skipped.
 	Name          string `protobuf:"bytes,95,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5600,8 +5537,7 @@ func (x *SubtaskStatus) GetCause() *Cause {
 	return nil
 }
 
-// Cause has the facts about a failure that the JobManager acts on. Programs of earlier releases send
-// only a text, from which the JobManager derives the Cause when the message arrives.
+// Cause has the facts about a failure that the JobManager acts on.
 type Cause struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	PeerWorker    uint64                 `protobuf:"varint,1,opt,name=peer_worker,json=peerWorker,proto3" json:"peer_worker,omitempty"` // id of the worker to which a data connection has failed, or 0
@@ -5696,7 +5632,7 @@ type TriggerCheckpoint struct {
 	AlignmentTimeoutMs uint32                 `protobuf:"varint,6,opt,name=alignment_timeout_ms,json=alignmentTimeoutMs,proto3" json:"alignment_timeout_ms,omitempty"` // age at which the barrier starts to overtake; 0 = never
 	ClosesPhase        bool                   `protobuf:"varint,7,opt,name=closes_phase,json=closesPhase,proto3" json:"closes_phase,omitempty"`                        // see stream.Barrier
 	// The checkpoint's barrier must not wait long for timers that are due. This comes in a message of
-	// its own to each worker. It has no subtasks, so the workers of older programs ignore it.
+	// its own to each worker. It has no subtasks.
 	DeferTimers   bool `protobuf:"varint,8,opt,name=defer_timers,json=deferTimers,proto3" json:"defer_timers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6963,7 +6899,7 @@ type Report struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Subtasks []*Counters            `protobuf:"bytes,1,rep,name=subtasks,proto3" json:"subtasks,omitempty"`
 	Refused  uint64                 `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"` // total number of data connections that the worker has refused
-	Process  *Process               `protobuf:"bytes,3,opt,name=process,proto3" json:"process,omitempty"`  // the worker's process, for its TaskManager; older programs omit it
+	Process  *Process               `protobuf:"bytes,3,opt,name=process,proto3" json:"process,omitempty"`  // the worker's process, for its TaskManager
 	// A warning is sent immediately, in a report of its own. A TaskManager may repeat it in its next
 	// session.
 	Warnings      []*Warning `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
@@ -7115,10 +7051,9 @@ type Wait struct {
 	SinceMs    int64                  `protobuf:"zigzag64,4,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // since 1970
 	DurationMs uint64                 `protobuf:"varint,5,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
 	// As passed to operator.Runtime.Waiting, or "".
-	Server string `protobuf:"bytes,6,opt,name=server,proto3" json:"server,omitempty"`
-	Error  string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
-	Stack  string `protobuf:"bytes,8,opt,name=stack,proto3" json:"stack,omitempty"` // of a call that has lasted for 30 s, the user's frame first
-	// Programs of earlier releases do not set it; see oldtext.AwaitsSourceCommit.
+	Server        string  `protobuf:"bytes,6,opt,name=server,proto3" json:"server,omitempty"`
+	Error         string  `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	Stack         string  `protobuf:"bytes,8,opt,name=stack,proto3" json:"stack,omitempty"` // of a call that has lasted for 30 s, the user's frame first
 	Awaits        Awaited `protobuf:"varint,9,opt,name=awaits,proto3,enum=weir.control.v1.Awaited" json:"awaits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7265,7 +7200,6 @@ type Counters struct {
 	LatestWatermark *int64       `protobuf:"zigzag64,36,opt,name=latest_watermark,json=latestWatermark,proto3,oneof" json:"latest_watermark,omitempty"` // for a source: the highest watermark of its splits
 	IdleLosses      []*IdleLoss  `protobuf:"bytes,37,rep,name=idle_losses,json=idleLosses,proto3" json:"idle_losses,omitempty"`
 	Waits           []*Wait      `protobuf:"bytes,38,rep,name=waits,proto3" json:"waits,omitempty"`
-	NamesCalls      bool         `protobuf:"varint,43,opt,name=names_calls,json=namesCalls,proto3" json:"names_calls,omitempty"`            // waits has the long calls of all operators; older programs name only sinks
 	QueuedInBytes   uint64       `protobuf:"varint,39,opt,name=queued_in_bytes,json=queuedInBytes,proto3" json:"queued_in_bytes,omitempty"` // memory of the buffers in queued_in
 	// The phase of a source's subtask; see coordinator.PhaseReported. A change is reported immediately.
 	HeldFor       []uint32 `protobuf:"varint,40,rep,packed,name=held_for,json=heldFor,proto3" json:"held_for,omitempty"`
@@ -7572,13 +7506,6 @@ func (x *Counters) GetWaits() []*Wait {
 		return x.Waits
 	}
 	return nil
-}
-
-func (x *Counters) GetNamesCalls() bool {
-	if x != nil {
-		return x.NamesCalls
-	}
-	return false
 }
 
 func (x *Counters) GetQueuedInBytes() uint64 {
@@ -7975,7 +7902,7 @@ type Counter struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Value         uint64                 `protobuf:"varint,2,opt,name=value,proto3" json:"value,omitempty"`
-	Operator      uint32                 `protobuf:"varint,3,opt,name=operator,proto3" json:"operator,omitempty"` // index in the plan plus 1; 0 = unknown, from older programs
+	Operator      uint32                 `protobuf:"varint,3,opt,name=operator,proto3" json:"operator,omitempty"` // index in the plan plus 1
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8308,7 +8235,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x0eworker_started\x18\x03 \x01(\v2\x1e.weir.control.v1.WorkerStartedH\x00R\rworkerStarted\x12D\n" +
 	"\rworker_exited\x18\x04 \x01(\v2\x1d.weir.control.v1.WorkerExitedH\x00R\fworkerExited\x12D\n" +
 	"\rfrom_subtasks\x18\x05 \x01(\v2\x1d.weir.control.v1.FromSubtasksH\x00R\ffromSubtasksB\t\n" +
-	"\amessage\"\xe5\x05\n" +
+	"\amessage\"\xbf\x05\n" +
 	"\x13RegisterTaskManager\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12%\n" +
@@ -8325,15 +8252,13 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\amachine\x18\v \x01(\tR\amachine\x12#\n" +
 	"\rleaderless_ms\x18\f \x01(\x04R\fleaderlessMs\x125\n" +
 	"\x06exited\x18\r \x03(\v2\x1d.weir.control.v1.WorkerExitedR\x06exited\x12)\n" +
-	"\x10presence_address\x18\x0e \x01(\tR\x0fpresenceAddress\x12\x18\n" +
-	"\aanswers\x18\x0f \x01(\bR\aanswers\x12'\n" +
+	"\x10presence_address\x18\x0e \x01(\tR\x0fpresenceAddress\x12'\n" +
 	"\x0fmetrics_address\x18\x10 \x01(\tR\x0emetricsAddress\x12\x12\n" +
 	"\x04cpus\x18\x11 \x01(\rR\x04cpus\x12*\n" +
 	"\x11host_memory_bytes\x18\x12 \x01(\x04R\x0fhostMemoryBytes\x12\x1a\n" +
-	"\bstopping\x18\x13 \x01(\bR\bstopping\x12\x16\n" +
-	"\x06probes\x18\x14 \x01(\bR\x06probes\x12(\n" +
+	"\bstopping\x18\x13 \x01(\bR\bstopping\x12(\n" +
 	"\x10drain_timeout_ms\x18\x15 \x01(\rR\x0edrainTimeoutMs\x12\x12\n" +
-	"\x04node\x18\x16 \x01(\tR\x04node\"\xcd\x03\n" +
+	"\x04node\x18\x16 \x01(\tR\x04nodeJ\x04\b\x0f\x10\x10J\x04\b\x14\x10\x15\"\xb9\x03\n" +
 	"\rRunningWorker\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\rR\x03pid\x12!\n" +
@@ -8346,9 +8271,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x05ended\x18\t \x03(\v2\x1b.weir.control.v1.InputEndedR\x05ended\x128\n" +
 	"\tcommitted\x18\n" +
 	" \x03(\v2\x1a.weir.control.v1.CommittedR\tcommitted\x12)\n" +
-	"\x10protocol_version\x18\v \x01(\rR\x0fprotocolVersion\x12\x18\n" +
-	"\areplays\x18\f \x01(\bR\areplays\x12\x16\n" +
-	"\x06copies\x18\r \x03(\rR\x06copies\"\xa0\x02\n" +
+	"\x10protocol_version\x18\v \x01(\rR\x0fprotocolVersion\x12\x16\n" +
+	"\x06copies\x18\r \x03(\rR\x06copiesJ\x04\b\f\x10\r\"\xa0\x02\n" +
 	"\tHeartbeat\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\x04R\arefused\x12\x1a\n" +
 	"\bstopping\x18\x03 \x01(\bR\bstopping\x12\x18\n" +
@@ -8387,15 +8311,14 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"processors\x12\x16\n" +
 	"\x06paused\x18\x12 \x01(\x01R\x06paused\x12\x14\n" +
 	"\x05cores\x18\x13 \x01(\rR\x05cores\x12*\n" +
-	"\x11state_index_bytes\x18\x14 \x01(\x04R\x0fstateIndexBytes\"\xe0\x01\n" +
+	"\x11state_index_bytes\x18\x14 \x01(\x04R\x0fstateIndexBytes\"\xcc\x01\n" +
 	"\rWorkerStarted\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\rR\x03pid\x12!\n" +
 	"\fdata_address\x18\x03 \x01(\tR\vdataAddress\x12\x1b\n" +
 	"\tworker_id\x18\x04 \x01(\x04R\bworkerId\x12!\n" +
 	"\funix_address\x18\x05 \x01(\tR\vunixAddress\x12)\n" +
-	"\x10protocol_version\x18\x06 \x01(\rR\x0fprotocolVersion\x12\x18\n" +
-	"\areplays\x18\a \x01(\bR\areplays\"\x86\x03\n" +
+	"\x10protocol_version\x18\x06 \x01(\rR\x0fprotocolVersionJ\x04\b\a\x10\b\"\x86\x03\n" +
 	"\fWorkerExited\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x1b\n" +
 	"\tworker_id\x18\x02 \x01(\x04R\bworkerId\x12\x16\n" +
@@ -8472,7 +8395,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x06attach\x18\x01 \x01(\v2\x1d.weir.control.v1.AttachWorkerH\x00R\x06attach\x12D\n" +
 	"\rfrom_subtasks\x18\x02 \x01(\v2\x1d.weir.control.v1.FromSubtasksH\x00R\ffromSubtasks\x12:\n" +
 	"\theartbeat\x18\x03 \x01(\v2\x1a.weir.control.v1.HeartbeatH\x00R\theartbeatB\t\n" +
-	"\amessage\"\x94\x03\n" +
+	"\amessage\"\xaf\x02\n" +
 	"\fAttachWorker\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x15\n" +
@@ -8483,13 +8406,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\vplan_sha256\x18\a \x01(\fR\n" +
 	"planSha256\x12'\n" +
 	"\x0fplan_difference\x18\b \x01(\tR\x0eplanDifference\x12!\n" +
-	"\funix_address\x18\t \x01(\tR\vunixAddress\x12\x1f\n" +
-	"\vrecords_tls\x18\n" +
-	" \x01(\bR\n" +
-	"recordsTls\x12\x18\n" +
-	"\aanswers\x18\v \x01(\bR\aanswers\x12\x18\n" +
-	"\areplays\x18\f \x01(\bR\areplays\x12\x14\n" +
-	"\x05pings\x18\r \x01(\bR\x05pings\"\x96\x03\n" +
+	"\funix_address\x18\t \x01(\tR\vunixAddressJ\x04\b\n" +
+	"\x10\x0e\"\x96\x03\n" +
 	"\bToWorker\x12!\n" +
 	"\fleader_epoch\x18\x01 \x01(\x04R\vleaderEpoch\x12=\n" +
 	"\baccepted\x18\x02 \x01(\v2\x1f.weir.control.v1.WorkerAcceptedH\x00R\baccepted\x12>\n" +
@@ -8820,7 +8738,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x06server\x18\x06 \x01(\tR\x06server\x12\x14\n" +
 	"\x05error\x18\a \x01(\tR\x05error\x12\x14\n" +
 	"\x05stack\x18\b \x01(\tR\x05stack\x120\n" +
-	"\x06awaits\x18\t \x01(\x0e2\x18.weir.control.v1.AwaitedR\x06awaits\"\xbc\f\n" +
+	"\x06awaits\x18\t \x01(\x0e2\x18.weir.control.v1.AwaitedR\x06awaits\"\xa1\f\n" +
 	"\bCounters\x12\x16\n" +
 	"\x06vertex\x18\x0f \x01(\rR\x06vertex\x12\x18\n" +
 	"\asubtask\x18\x10 \x01(\rR\asubtask\x12\x14\n" +
@@ -8872,9 +8790,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x10latest_watermark\x18$ \x01(\x12H\x01R\x0flatestWatermark\x88\x01\x01\x12:\n" +
 	"\vidle_losses\x18% \x03(\v2\x19.weir.control.v1.IdleLossR\n" +
 	"idleLosses\x12+\n" +
-	"\x05waits\x18& \x03(\v2\x15.weir.control.v1.WaitR\x05waits\x12\x1f\n" +
-	"\vnames_calls\x18+ \x01(\bR\n" +
-	"namesCalls\x12&\n" +
+	"\x05waits\x18& \x03(\v2\x15.weir.control.v1.WaitR\x05waits\x12&\n" +
 	"\x0fqueued_in_bytes\x18' \x01(\x04R\rqueuedInBytes\x12\x19\n" +
 	"\bheld_for\x18( \x03(\rR\aheldFor\x12\x16\n" +
 	"\x06loaded\x18) \x01(\bR\x06loaded\x12%\n" +
@@ -8884,7 +8800,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\acleared\x18Z \x03(\tR\aclearedB\f\n" +
 	"\n" +
 	"_watermarkB\x13\n" +
-	"\x11_latest_watermarkJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03\"W\n" +
+	"\x11_latest_watermarkJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03J\x04\b+\x10,\"W\n" +
 	"\bIdleLoss\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x19\n" +
 	"\bsince_ms\x18\x02 \x01(\x12R\asinceMs\x12\x18\n" +

@@ -1,5 +1,5 @@
 // The control protocol between JobManager, TaskManager agents and workers. It carries no data
-// records. The protocol of every earlier release is still served (protocol_version).
+// records. version.go says which releases work together.
 //
 // Two numbers fence the protocol. Every message of a JobManager carries its leader_epoch, and every
 // message of a subtask carries its attempt (the deploying epoch and a counter). Messages with an

@@ -7,11 +7,10 @@ const (
 	// EnvCheckTargets, if it is set, takes precedence over EnvPlan. The program reads a CheckTargets
 	// from its standard input, and writes a ProgramPlan without a plan to descriptor 3, in pieces.
 	EnvCheckTargets = "WEIR_CHECK_TARGETS"
-	// EnvWorker is where the agent listens for older programs: the path of a unix socket. The worker makes its own
-	// socket in the same folder.
+	// EnvWorker, if it is set, makes the program a worker. It is a path in the folder in which the worker
+	// makes its socket.
 	EnvWorker = "WEIR_WORKER"
-	// EnvWorkerSocket is the descriptor of the worker's connection to the agent, decimal. If it is not set, the worker
-	// connects to EnvWorker.
+	// EnvWorkerSocket is the descriptor of the worker's connection to the agent, decimal.
 	EnvWorkerSocket = "WEIR_WORKER_SOCKET"
 	// EnvWorkerID is StartWorker.worker_id, decimal.
 	EnvWorkerID = "WEIR_WORKER_ID"

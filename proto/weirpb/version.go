@@ -5,20 +5,23 @@ import (
 	"fmt"
 )
 
-// This file has the rule of which releases work together: a process serves its own minor version and
-// every earlier release, because the binaries of stored jobs are stored data. docs/upgrading-weir.md
-// has the order of an upgrade that follows from it.
+// This file has the rule of which releases work together: a process serves job binaries, TaskManagers
+// and commands from OldestVersion up to its own minor version, without a branch for any of them.
+// docs/upgrading-weir.md has the order of an upgrade that follows from it.
 
-// ProtocolVersion is the version of the control protocol that this program speaks, as JobManager,
-// TaskManager and worker.
+// OldestVersion is the oldest minor version that this release serves, normally the previous one. A
+// change that would need a branch for that version raises the constant instead, and adds the step for
+// users to CHANGELOG.md. Stored data of every release stays readable regardless.
+const OldestVersion = "0.5"
+
+// ProtocolVersion is the version of the control protocol, which users see beside that of Weir.
 const ProtocolVersion = 2
 
-// oldestProtocol is the protocol of the first release. It never rises.
-const oldestProtocol = 2
-
-// ErrTooNew is wrapped by the errors of Serves and ServesPeer that an upgrade of the serving process
-// resolves.
-var ErrTooNew = errors.New("too new")
+// The errors that Serves wraps.
+var (
+	ErrTooNew = errors.New("too new")
+	ErrTooOld = errors.New("too old")
+)
 
 // Minor is a minor version, such as 0.4, as a number that rises with the releases. It is 0 if the version is not known.
 type Minor int
@@ -40,28 +43,19 @@ func (m Minor) String() string { return fmt.Sprintf("%d.%d", m/minorsOfMajor-1, 
 
 // Serves reports whether a process of m serves other. If one of them is not known, it does.
 func (m Minor) Serves(other Minor) bool {
-	return m == 0 || other <= m
+	return m == 0 || other == 0 || oldest <= other && other <= m
 }
+
+var oldest = MinorOf(OldestVersion)
 
 // Serves returns an error unless a process of the version own serves a job, a command or a process of the version other.
 func Serves(own, other string) error {
-	m := MinorOf(own)
-	if m.Serves(MinorOf(other)) {
-		return nil
-	}
-	return fmt.Errorf("weir %s is %w for weir %s, which serves every release up to %v", other, ErrTooNew, own, m)
-}
-
-// ServesPeer is Serves for a TaskManager or worker that connects to this process, and names its protocol too.
-func ServesPeer(own, other string, protocol uint32) error {
-	if err := Serves(own, other); err != nil {
-		return err
-	}
+	m, o := MinorOf(own), MinorOf(other)
 	switch {
-	case protocol > ProtocolVersion:
-		return fmt.Errorf("control protocol %d is %w for weir %s, which speaks %d", protocol, ErrTooNew, own, ProtocolVersion)
-	case protocol < oldestProtocol:
-		return fmt.Errorf("control protocol %d is older than the first release of weir", protocol)
+	case m.Serves(o):
+		return nil
+	case o > m:
+		return fmt.Errorf("weir %s is %w for weir %s, which serves nothing after %v", other, ErrTooNew, own, m)
 	}
-	return nil
+	return fmt.Errorf("weir %s is %w for weir %s, which serves nothing before %s", other, ErrTooOld, own, OldestVersion)
 }

@@ -51,7 +51,7 @@ type PeerError struct {
 	Silent bool
 }
 
-// Error implements error. JobManagers of earlier releases recognize the text up to the colon.
+// Error implements error.
 func (e *PeerError) Error() string {
 	return fmt.Sprintf("exchange records with worker %s: %v", e.Worker, e.Err)
 }

@@ -14,9 +14,8 @@ import (
 	"github.com/weirstream/weir/taskmanager/exchange"
 )
 
-// CauseOf returns the facts about err that the daemons act on. It never returns nil, because they
-// would take the message for that of an earlier release, and parse its text. localDirs are the
-// worker's folders on the TaskManager's disk.
+// CauseOf returns the facts about err that the daemons act on. It never returns nil. localDirs are
+// the worker's folders on the TaskManager's disk.
 func CauseOf(err error, localDirs []string) *weirpb.Cause {
 	c := &weirpb.Cause{Suspects: statebackend.SuspectsOf(err), LostDeletes: errors.Is(err, advice.ErrLostDeletes)}
 	addDiskErrors(c, err, localDirs)

@@ -32,7 +32,7 @@ func newSkipFilter(t *Task, source *operator.SourceContext) *skipFilter {
 	s := &skipFilter{t: t, source: source, skips: map[string][]*metapb.SourceRecord{}}
 	for _, r := range t.o.Replay.GetSkips() {
 		if r.Source == source.UID && r.InFlightTo == "" {
-			split := t.o.Redact(r.Split) // an older program has named it with its secrets
+			split := t.o.Redact(r.Split) // an earlier release has stored it with its secrets
 			s.skips[split] = append(s.skips[split], r)
 		}
 	}

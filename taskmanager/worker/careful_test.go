@@ -187,9 +187,7 @@ func (c failureCase) run(t *testing.T) {
 			out.Discard("end")
 		}
 	}, nil, func(t *testing.T, a *agent) {
-		if h := <-a.hello; !h.Replays {
-			t.Errorf("the worker sent %v", h)
-		}
+		<-a.hello
 		if !c.careless {
 			a.replay = &weirpb.Replay{Careful: true, Exclusive: true}
 		}

@@ -164,7 +164,7 @@ func (w *Worker) reportCounters() {
 		for _, t := range d.tasks {
 			c := t.Counters()
 			c.Waits = t.Waits(&stacks)
-			c.NamesCalls, c.DownloadBytes = true, d.tables.downloadBytes(t.Subtask())
+			c.DownloadBytes = d.tables.downloadBytes(t.Subtask())
 			p.StateBytes += c.StateBytes
 			p.ExchangeBytes += c.QueuedInBytes + uint64(c.QueuedOut)*exchange.BufferBytes
 			m.Subtasks = append(m.Subtasks, c)

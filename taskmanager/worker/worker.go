@@ -178,9 +178,7 @@ func (w *Worker) attach(s grpc.BidiStreamingClient[weirpb.FromWorker, weirpb.ToW
 		return fmt.Errorf("attach to the agent: it responds with %T", m.Message)
 	}
 	w.start, w.dataDir, w.memory = accepted.Start, accepted.DataDir, divideMemory(int64(accepted.MemoryBytes))
-	if w.cacheDir = accepted.CacheDir; w.cacheDir == "" { // a TaskManager before 0.3 keeps no files of ended workers
-		w.cacheDir = filepath.Join(w.dataDir, "cache", "own")
-	}
+	w.cacheDir = accepted.CacheDir
 	ready := &weirpb.AttachWorker{
 		ProtocolVersion: weirpb.ProtocolVersion, Version: w.o.Version, JobId: hello.JobId, WorkerId: hello.WorkerId,
 		Pid: hello.Pid,
@@ -219,7 +217,6 @@ func (w *Worker) build(ready *weirpb.AttachWorker, heartbeatTimeout time.Duratio
 	}); err != nil {
 		return fmt.Errorf("open the data path: %w", err)
 	}
-	ready.RecordsTls, ready.Answers, ready.Replays, ready.Pings = w.start.RecordsTls, true, true, true
 	ready.DataAddress, ready.UnixAddress = w.network.TCPAddress(), w.network.UnixAddress()
 	c, err := config.OfSettings(w.start.Config)
 	if err != nil {

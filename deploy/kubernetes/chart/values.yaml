@@ -1,5 +1,5 @@
 # The image of `make image`.
-image: localhost/weir:0.5.0
+image: localhost/weir:0.6.0
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
@@ -84,7 +84,7 @@ taskManager:
 
 operator:
   enabled: true
-  image: localhost/weir-operator:0.5.0  # of `make operator-image`
+  image: localhost/weir-operator:0.6.0  # of `make operator-image`
   replicas: 1
   resources:
     requests: {cpu: 10m, memory: 256Mi, ephemeral-storage: 128Mi}

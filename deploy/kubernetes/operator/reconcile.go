@@ -112,7 +112,6 @@ func (r *reconciler) reconcileAll(ctx context.Context) error {
 		if l, ok := installed[name]; ok {
 			r.observeJob(ctx, &s, l)
 		}
-		p.slotsWanted += s.extraSlots()
 		if s.job != nil && s.job.Copies != nil {
 			p.copies = append(p.copies, s.job.Copies.Slots...)
 		}

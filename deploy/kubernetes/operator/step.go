@@ -121,8 +121,6 @@ func (s observation) step() decision {
 		return s.stepInstalled()
 	case u.phase == absent && s.finished():
 		return s.stepFinished()
-	case u.phase == waiting && s.finishedDuringUpgrade(): // weir 0.1 ignores keepFinishedVariable
-		return decision{deleteUpgrade, reasonUpgrading, "the job has finished before its upgrade has begun"}
 	case u.phase == failed:
 		if c := meta.FindStatusCondition(w.Status.Conditions, degraded); u.problem == "" && c != nil &&
 			reason(c.Reason) == reasonUpgradeFailed {
@@ -269,15 +267,4 @@ func (s observation) status(now time.Time, d decision) status {
 		meta.SetStatusCondition(&st.Conditions, c)
 	}
 	return st
-}
-
-// extraSlots returns the slots needed by a blue/green upgrade that has no standby job yet. The
-// cluster counts the slots of an existing standby job as wanted, but weir 0.1 in the user's image
-// starts a standby job only when enough slots are free.
-func (s observation) extraSlots() int {
-	early := s.upgrading == nil || s.upgrading.Phase == api.UpgradeCheck
-	if s.weirJob != nil && s.weirJob.Spec.Strategy == blueGreen && s.upgrade.phase == running && s.live() && early {
-		return s.job.Parallelism
-	}
-	return 0
 }

@@ -204,21 +204,6 @@ func TestExpiredJob(t *testing.T) {
 	}
 }
 
-func TestExtraSlots(t *testing.T) {
-	s := observation{
-		weirJob: &WeirJob{Spec: spec{Strategy: blueGreen}}, upgrade: upgrade{phase: running}, job: &api.Job{
-			State: api.StateRunning, Parallelism: 3,
-		},
-	}
-	for u, want := range map[*api.Upgrade]int{
-		nil: 3, {Phase: api.UpgradeCheck}: 3, {Phase: api.UpgradeStandby}: 0, {Phase: api.UpgradeStart}: 0,
-	} {
-		if s.upgrading = u; s.extraSlots() != want {
-			t.Errorf("%+v: %d slots, want %d", u, s.extraSlots(), want)
-		}
-	}
-}
-
 func TestEnv(t *testing.T) {
 	var template batchv1.Job
 	own, region := corev1.EnvVar{Name: "WEIR_JOBMANAGER", Value: "weir:8081"},

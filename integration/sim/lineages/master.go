@@ -223,7 +223,7 @@ func (m *master) applyGraphEffect(f execgraph.Effect) {
 		})
 	case execgraph.StartWorker:
 		m.worker = f.ID
-		m.deliver(execgraph.WorkerStarted{Worker: execgraph.Worker{TaskManager: taskManager, ID: f.ID, Replays: true}})
+		m.deliver(execgraph.WorkerStarted{Worker: execgraph.Worker{TaskManager: taskManager, ID: f.ID}})
 	case execgraph.StopWorker:
 		if f.ID == m.worker {
 			m.killWorker(f.Reason)

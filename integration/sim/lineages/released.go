@@ -1,12 +1,9 @@
 package lineages
 
 import (
-	"time"
-
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/proto/metapb"
 )
@@ -72,65 +69,34 @@ func (w *world) forgottenAsReleased(id string) {
 }
 
 // upgradeAsReleased models the command weir upgrade of release 0.1, which drives the steps from the
-// client. It may be interrupted between any two steps, and the cluster may be upgraded meanwhile.
+// client. It may be interrupted between any two steps, and ends if the cluster is upgraded meanwhile.
 func (w *world) upgradeAsReleased(old, next, program string, follow bool) error {
-	interrupted := func() bool { return !w.faulty || w.chance(0.1) }
 	if follow {
-		if err := w.call(func(l *leader) error { return l.follow(old, next, program) }); err != nil {
-			return err
-		}
-		w.within(w.timeout, func() bool { return w.jobs[next] != nil })
-		if w.sleep(w.upTo(time.Second)); interrupted() || w.jobs[next] == nil || !w.jobs[next].Record.Standby ||
-			w.jobs[next].Result != nil {
-			return nil
-		}
-	} else if w.facts[old] != nil {
+		return w.call(func(l *leader) error { return l.follow(old, next, program) })
+	}
+	if w.facts[old] != nil {
 		w.facts[old].disturbed = true
 	}
 	stop := &metapb.Operation{
 		Kind: metapb.Operation_KIND_STOP, TriggerId: api.UpgradeTrigger(next) + "1",
 		Type: metapb.SnapshotType_SNAPSHOT_TYPE_CHECKPOINT,
 	}
-	if err := w.operate(old, stop); err != nil || interrupted() {
+	if err := w.operate(old, stop); err != nil || !w.faulty || w.chance(0.1) {
 		return err
 	}
-	start := func(after, id, program, mode string) error {
-		return w.call(func(l *leader) error {
-			return l.startAgain(after, startRequest{id: id, program: program, from: api.Restore{Mode: mode}})
-		})
-	}
-	state := func() *ha.JobState {
-		if s := w.jobs[next]; s != nil {
-			return s
+	return w.call(func(l *leader) error {
+		if !l.release {
+			return errConflict
 		}
-		return &ha.JobState{Result: &metapb.JobResult{}}
-	}
-	if follow || start(old, next, program, api.RestoreClaim) == nil {
-		w.within(w.timeout, func() bool {
-			s := state()
-			return s.Checkpointed() || s.Result != nil || s.Failures != nil
-		})
-		w.until(func() bool { return !w.release }) // in 0.1, the cancel would delete the claimed snapshot
-		if state().Checkpointed() || interrupted() || w.cancel(next) != nil {
-			return nil
-		}
-		w.within(time.Minute, func() bool { return state().Result != nil })
-	}
-	restart := lineage.DerivedID(next, "again")
-	if state().Checkpointed() {
-		return start(next, restart, "", "")
-	}
-	return start(old, restart, "", api.RestoreClaim)
+		return l.startAgain(old, startRequest{id: next, program: program, from: api.Restore{Mode: api.RestoreClaim}})
+	})
 }
 
 // follow models a request with "follow": true. In this model, a follower of release 0.1 never
 // reaches its switch.
 func (l *leader) follow(old, next, program string) error {
-	if !l.release {
-		return l.beginUpgrade(old, upgradeRequest{id: next, program: program, blueGreen: true, clientStops: true})
-	}
 	m := l.masters[old]
-	if m == nil || m.core.Following() {
+	if !l.release || m == nil || m.core.Following() {
 		return errConflict
 	}
 	rec := l.successorOf(m.core.Record(), next, program)

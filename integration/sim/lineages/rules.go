@@ -27,8 +27,8 @@ const allRulesEvery = 7
 // made-up facts.
 var asides = []string{
 	lineage.VersionMismatch, "JOB_RUNS", lineage.StateDropped, "RESULTS_REPEATED", "SLOT_SHARED", "VIEWS_UNCHECKED", "SCHEDULE_BEHIND",
-	"PROGRAM_WARNING", "ENCRYPTION_IGNORED", "ARGUMENTS_DIVERTED", "NAME_HAS_STATE", "SETTINGS_INHERITED", "FOLDER_MOVED",
-	"ROLLBACK_REPEATS", "COPY_LOSS", "DRILL_UNCHECKED",
+	"PROGRAM_WARNING", "ARGUMENTS_DIVERTED", "NAME_HAS_STATE", "SETTINGS_INHERITED", "FOLDER_MOVED",
+	"COPY_LOSS", "DRILL_UNCHECKED",
 }
 
 // lossWarnings returns the warnings of a verdict about lost results and about the snapshot's owner.
@@ -50,8 +50,8 @@ func (w *world) describe(rec *metapb.JobRecord) *metapb.Plan {
 	p = proto.CloneOf(p)
 	program := string(rec.BinarySha256)
 	p.Name, p.Args = plan.Name, []string{program}
-	if program != "v3" { // a plan without a version ignores the encryption
-		p.WeirVersion = "0.4.0"
+	if program != "v3" {
+		p.WeirVersion = "0.6.0"
 	}
 	source := p.Operators[0]
 	source.ReplicationSlot, source.Reloads, source.Warnings = "slot", true, []string{"the source has a warning"}
@@ -65,9 +65,8 @@ func (l *leader) addSurroundings(s *start) {
 		return
 	}
 	s.Plan = l.describe(s.Record)
-	s.Encryption = "sse-kms"
 	if l.faulty && l.chance(0.1) {
-		s.TaskManagers = map[string]string{"old": "0.3.0"}
+		s.TaskManagers = map[string]string{"old": "0.5.0"}
 	}
 	s.Running = nil
 	for _, m := range values(l.masters) {
@@ -79,7 +78,7 @@ func (l *leader) addSurroundings(s *start) {
 		s.LeftState = "an unknown job has left state"
 	}
 	if s.Kind == lineage.ByUpgrade {
-		s.Inherited, s.Republishing = []string{"the rescale is kept"}, []string{"roll"}
+		s.Inherited = []string{"the rescale is kept"}
 	}
 	if s.Snapshot.Moved {
 		s.Snapshot.Absent = map[string]string{"sink": "taskowned/file"}

@@ -182,7 +182,7 @@ func (w *world) choose(kind string) (string, command) {
 		return text, func(id string) error {
 			if x := lineage.Table(w.lineages).Named(name); x != nil && kind == "install" {
 				return w.call(func(l *leader) error {
-					return l.beginUpgrade(x.JobId, upgradeRequest{id, program, name, mode, blueGreen, false, outside})
+					return l.beginUpgrade(x.JobId, upgradeRequest{id, program, name, mode, blueGreen, outside})
 				})
 			}
 			return submit(installed(id, program, name), first)
@@ -389,12 +389,6 @@ func (w *world) finish() {
 	const long = 10 * time.Minute
 	w.within(long, func() bool { return w.runningCommands == 0 && w.leader.ready && !w.leader.dead })
 	l := w.leader
-	for _, x := range values(w.lineages) {
-		if u := lineage.InProgress(x); u.GetClientStops() { // the upgrade waits for a client that has exited
-			w.within(long, func() bool { return l.masters[u.NewJob] != nil || !l.upgrading[x.Id] })
-			_ = w.cancel(u.NewJob) // it may have ended
-		}
-	}
 	if !w.within(long, func() bool { return len(l.upgrading) == 0 }) {
 		w.fail("I36", "the upgrade of lineage %v does not end", keys(l.upgrading))
 	}

@@ -15,7 +15,7 @@ import (
 // upgradeRequest models api.UpgradeRequest. mode is set only by weir upgrade --install.
 type upgradeRequest struct {
 	id, program, name, mode string
-	blueGreen, clientStops  bool
+	blueGreen               bool
 	outside                 bool // it names a checkpoint folder outside the storage folder
 }
 
@@ -27,11 +27,8 @@ func installed(id, program, name string) *metapb.JobRecord {
 
 func (l *leader) beginUpgrade(id string, r upgradeRequest) error {
 	u := &metapb.Upgrade{
-		TriggerId: r.id, OldJob: id, NewJob: r.id, BlueGreen: r.blueGreen, ClientStops: r.clientStops,
+		TriggerId: r.id, OldJob: id, NewJob: r.id, BlueGreen: r.blueGreen, Digest: r.program + r.mode,
 		TimeoutMs: l.timeout.Milliseconds(),
-	}
-	if !r.clientStops {
-		u.Digest = r.program + r.mode
 	}
 	var request api.UpgradeRequest
 	if request.Mode = r.mode; r.mode != "" {
@@ -177,9 +174,7 @@ func (g *upgrader) do(a lineage.Action) (err error) {
 		}
 		return m.promote(a.Restore.Path, v.Record)
 	case lineage.Preload:
-		if a.Checkpoint {
-			return g.preload(m, a.Deadline)
-		}
+		return g.preload(m, a.Deadline)
 	case lineage.Withdraw:
 		m.feed(coordinator.Withdrawn{TriggerID: a.Operation.TriggerId, Reason: "timeout"})
 	case lineage.Cancel:

@@ -21,9 +21,6 @@ const coverTimeout = time.Minute
 func (t *test) planCopies(effective *config.Effective) {
 	keyed := slices.ContainsFunc(t.plan.Operators, func(op *metapb.Operator) bool { return len(op.KeySchema) > 0 })
 	switch {
-	case !t.plan.KeepsCopies:
-		t.say("the program is built with a version of Weir that keeps no standby copies")
-		return
 	case !keyed || effective.Get(config.CheckpointStorage) == "jobmanager":
 		t.say("the job has no keyed state in files, so it has no standby copies")
 		return

@@ -118,7 +118,7 @@ func DropWaitingResults() Hint {
 // InstallOver continues the state of the job that is installed under a name.
 func InstallOver(name string) Hint {
 	return Hint{
-		Purpose: "to continue from that state, with Weir 0.2 or later",
+		Purpose: "to continue from that state",
 		Command: weir("upgrade", "--install", name, "PROGRAM", "--mode", "last-state", "--", "ARGS"),
 	}
 }

@@ -1,6 +1,6 @@
 # The one place for Weir's version and build flags. Make includes this file; Go code
 # reads it through package buildflags. Lines are NAME := value, nothing else.
-VERSION := 0.5.0
+VERSION := 0.6.0
 BUILD_FLAGS := -trimpath
 # Without grpcnotrace gRPC links templates, for traces of requests. Templates call methods by name, so
 # the linker would keep all methods, and a job program would be a fifth larger.

@@ -46,14 +46,6 @@ func noSource(plan *metapb.Plan, uid string) error {
 	return fmt.Errorf("the program has no source %q", uid)
 }
 
-// missesEscapedUID reports whether op is a source that would not find its uid in the setting, because its
-// program is built with a release before 0.5, which knows no escapes. A Pick does not read the setting.
-func missesEscapedUID(plan *metapb.Plan, op *metapb.Operator) bool {
-	var minor int
-	_, err := fmt.Sscanf(plan.WeirVersion, "0.%d", &minor)
-	return err == nil && minor < 5 && op.PickedTable == "" && advice.JoinUIDs(op.Uid) != op.Uid
-}
-
 // ReloadOf returns the reload of the sources and Picks with these uids. It returns an error if a row
 // that was deleted meanwhile could remain in an operator or a sink.
 func ReloadOf(plan *metapb.Plan, uids []string) (r Reload, err error) {
@@ -67,9 +59,6 @@ func ReloadOf(plan *metapb.Plan, uids []string) (r Reload, err error) {
 			return r, noSource(plan, uid)
 		case !plan.Operators[SourceOf(plan, i)].Reloads:
 			return r, fmt.Errorf("source %q does not begin with a load of its whole table, or it ends", uid)
-		case missesEscapedUID(plan, plan.Operators[i]):
-			return r, fmt.Errorf("the program is built with Weir %s, which can't reload source %q, because its uid has a comma "+
-				"or white space at an end; build it with Weir 0.5 or later", plan.WeirVersion, uid)
 		}
 		from[i], r.Reset = uid, append(r.Reset, i)
 		if plan.Operators[i].PickedTable != "" {

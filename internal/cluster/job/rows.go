@@ -24,8 +24,6 @@ func NeedsStoredRows(plan *metapb.Plan, op *metapb.Operator) string {
 		return "emits its stored rows as Change.Old"
 	case slices.ContainsFunc(op.States, (*metapb.State).GetQueryable):
 		return "answers queries with its stored rows"
-	case !plan.DiscardsValues:
-		return "was built with a version of Weir that must read its stored rows"
 	}
 	return ""
 }

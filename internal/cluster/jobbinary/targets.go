@@ -68,7 +68,6 @@ func (p Program) runCheck(ctx context.Context, q *weirpb.MakePlan, environ []str
 	cmd := exec.CommandContext(ctx, p.Local, q.Args...)
 	cmd.Stdin = bytes.NewReader(request)
 	cmd.ExtraFiles = []*os.File{out} // descriptor 3
-	// Without EnvPlan, a program that does not know of checks would run its job.
 	cmd.Env = append(programEnv(environ), weirpb.EnvPlan+"="+os.DevNull, weirpb.EnvCheckTargets+"=1")
 	cmd.WaitDelay = time.Second
 	failure := p.Run(cmd)

@@ -1,7 +1,8 @@
-// Package oldtext derives facts from the messages of the releases up to fb66def3, which had no fields
-// for them. Shells call it where a message without the field enters, so that cores see only fields.
+// Package oldtext derives facts from the failures that the releases up to 0.4 have stored without
+// fields for them, and from the last output of a crashed process. Shells call it where such a text
+// enters, so that cores see only fields.
 //
-// The patterns are frozen: they describe released programs, and do not follow today's wording. A new
+// The patterns are frozen: they describe stored texts, and do not follow today's wording. A new
 // fact gets a field, and no pattern.
 package oldtext
 
@@ -16,17 +17,6 @@ import (
 
 	"github.com/weirstream/weir/proto/metapb"
 )
-
-// Peer returns the id of the worker to which a data connection has failed, or 0.
-func Peer(failure string) uint64 {
-	_, rest, _ := strings.Cut(failure, "exchange records with worker ")
-	digits, _, _ := strings.Cut(rest, ":")
-	id, err := strconv.ParseUint(digits, 10, 64)
-	if err != nil {
-		return 0
-	}
-	return id
-}
 
 // Operator returns the uid of the operator that has failed, or "".
 func Operator(failure string) string {
@@ -99,37 +89,3 @@ var notSkipped = regexp.MustCompile(`(no record is|the record is not) skipped au
 // NotSkipped returns the sentence of a failure that says why its record is not skipped
 // automatically, or "".
 func NotSkipped(failure string) string { return notSkipped.FindString(failure) }
-
-var repeatedJob = regexp.MustCompile(`again what job (\S+) published`)
-
-// RepeatedJobs returns the jobs whose results are published again, according to the warnings of a
-// submission.
-func RepeatedJobs(warnings []string) (ids []string) {
-	for _, w := range warnings {
-		if m := repeatedJob.FindStringSubmatch(w); m != nil {
-			ids = append(ids, m[1])
-		}
-	}
-	return ids
-}
-
-// RepublishingSinks returns the uids of the sinks that would publish results twice if an upgrade
-// were rolled back. This affects the file sink of release 0.1, which publishes an unfinished file
-// again in every job that restores the file. Such a sink is recognized by the field NoSwitch, which
-// only plans from release 0.1 set.
-func RepublishingSinks(before, next *metapb.Plan) (uids []string) {
-	growing := func(op *metapb.Operator) bool { return strings.Contains(op.NoSwitch, "file.RollInterval") }
-	for _, op := range next.GetOperators() {
-		if growing(op) && slices.ContainsFunc(before.GetOperators(), growing) {
-			uids = append(uids, op.Uid)
-		}
-	}
-	return uids
-}
-
-// AwaitsSourceCommit reports whether the server of a wait stands for a commit of the sink's source.
-func AwaitsSourceCommit(server string) bool { return server == "a commit of its source" }
-
-// AwaitsRowCorrection reports whether the server of a wait stands for the correction of a refused
-// row. Only builds between 7a579c82 and the field Wait.Awaits send this text without the field.
-func AwaitsRowCorrection(server string) bool { return server == "the correction of a row" }

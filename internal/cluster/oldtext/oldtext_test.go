@@ -1,12 +1,10 @@
 package oldtext
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/weirstream/weir/internal/cluster/job"
-	"github.com/weirstream/weir/proto/metapb"
 )
 
 // The texts in this file are those of released programs. Do not adapt them to today's wording.
@@ -18,11 +16,10 @@ func TestFailures(t *testing.T) {
 	)
 	for _, tc := range []struct {
 		text, uid, runs, files string
-		peer                   uint64
 	}{
 		{text: "exit status 2"},
 		{text: `operator "a \"b\"", subtask 0 of 4, at key 7 (key group 12): panic: corrupt`, uid: `a "b"`},
-		{text: count + "exchange records with worker 4294967298: EOF", uid: "count", peer: 4294967298},
+		{text: count + "exchange records with worker 4294967298: EOF", uid: "count"},
 		{text: "write keyed state: run r1: create object shared/r1-0.sst: context deadline exceeded"},
 		{
 			text: "merge runs of keyed state: run r1, file shared/r1-0.sst, offset 4096: read: checksum mismatch",
@@ -49,8 +46,8 @@ func TestFailures(t *testing.T) {
 		s := Suspects(tc.text)
 		runs := strings.Join(s.GetRuns(), " ")
 		files := strings.Join(s.GetFiles(), " ")
-		if Operator(tc.text) != tc.uid || Peer(tc.text) != tc.peer || runs != tc.runs || files != tc.files {
-			t.Errorf("%+v: operator %q, peer %d, suspects %v", tc, Operator(tc.text), Peer(tc.text), s)
+		if Operator(tc.text) != tc.uid || runs != tc.runs || files != tc.files {
+			t.Errorf("%+v: operator %q, suspects %v", tc, Operator(tc.text), s)
 		}
 	}
 	if uid := Operator(`enumerator of "files": permission denied`); job.EnumeratorOf(uid) != "files" {
@@ -58,14 +55,10 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-func TestResponses(t *testing.T) {
+func TestNotSkipped(t *testing.T) {
 	const why = "the record is not skipped automatically: it stands for the rest of a file"
 	if got := NotSkipped("panic\nit fails; " + why + "\nstack"); got != why {
 		t.Errorf("got %q, want %q", got, why)
-	}
-	const warning = `sink "out" publishes again what job 0123ab published from 2026-03-02 09:15:10 UTC to now, and whatever follows`
-	if got := RepeatedJobs([]string{"another warning", warning}); !slices.Equal(got, []string{"0123ab"}) {
-		t.Errorf("the repeated jobs are %q", got)
 	}
 }
 
@@ -82,18 +75,5 @@ func TestDisk(t *testing.T) {
 		if _, got := Disk(cause, "/data/tm1/"); got != want {
 			t.Errorf("%s: %v, want %v", cause, got, want)
 		}
-	}
-}
-
-// TestRepublishingSinks checks that the warning about files published twice appears only if both
-// programs were built with release 0.1.
-func TestRepublishingSinks(t *testing.T) {
-	today := &metapb.Plan{Operators: []*metapb.Operator{{Uid: "out"}}}
-	released := &metapb.Plan{Operators: []*metapb.Operator{{
-		Uid: "out", NoSwitch: "with file.RollInterval it holds results back beyond its last checkpoint",
-	}}}
-	if len(RepublishingSinks(released, released)) != 1 ||
-		len(RepublishingSinks(released, today))+len(RepublishingSinks(today, today)) > 0 {
-		t.Errorf("%q, %q", RepublishingSinks(released, released), RepublishingSinks(released, today))
 	}
 }

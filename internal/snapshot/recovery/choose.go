@@ -383,7 +383,7 @@ func (l *Lineage) use(c candidate, program string) {
 		l.Problem = c.by.problem.Error()
 		return
 	case program == "":
-		l.Problem = "the job's program is not in the replica"
+		l.Problem = ProgramMissing
 	case c.by != l.jobs[0]:
 		l.note("it continues with the program, arguments and settings of job %s, and not those of its successor %s", c.by.id, l.Job)
 	}

@@ -19,6 +19,9 @@ import (
 // StateUnknown is the state of a lineage of which the replica does not tell whether it was running.
 const StateUnknown = "UNKNOWN"
 
+// ProgramMissing is the Problem of a lineage that can be started if the user brings its program.
+const ProgramMissing = "the job's program is not in the replica"
+
 // Lineage is what a replica has of one lineage. Its JSON form is the output of weir recover.
 type Lineage struct {
 	ID   string `json:"id"`
@@ -128,20 +131,6 @@ func CheckSupplied(m *metapb.Manifest, args []string, params map[string]string) 
 			"set them in the environment, and run the command again")
 	}
 	return nil
-}
-
-// Warning says which results a start from l.Snapshot repeats, for JobManagers of earlier releases,
-// which do not read the replica's history.
-func (l *Lineage) Warning() string {
-	if l.by.manifest != nil && len(l.Sinks) == 0 {
-		return fmt.Sprintf("if the first site has continued job %s after %s, its results are published again",
-			l.Job, formatTime(l.until))
-	}
-	text := repeats(l.Sinks, l.Job, l.TakenAt.UnixMilli(), l.until)
-	if formatTime(l.TakenAt.UnixMilli()) == formatTime(l.until) {
-		return text + ", at the first site"
-	}
-	return text + ", and what the first site published later"
 }
 
 // repeats says that sinks repeat the results of a span of time, which is given in ms.
