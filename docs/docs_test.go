@@ -36,6 +36,7 @@ func pages(t *testing.T) map[string]string {
 	}
 	add("../README.md")
 	add("../ARCHITECTURE.md")
+	add("../CHANGELOG.md")
 	add("../bench/README.md")
 	add("../examples/README.md")
 	err := filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {
@@ -119,19 +120,19 @@ func TestIndex(t *testing.T) {
 	}
 }
 
-// TestEarlierReleases checks that notes on earlier releases stand only in upgrading-weir.md, so that
+// TestEarlierReleases checks that notes on earlier releases stand only in the changelog, so that
 // the other pages describe the present one.
 func TestEarlierReleases(t *testing.T) {
 	// A number that a unit follows, as in "of 0.5 s", is no version.
 	note := regexp.MustCompile(`\b(?:Weir|release|version|of|with|[Ss]ince)\s0\.[1-9](?:[.,:;)]|\s\||\s[a-z]{2})` +
 		`|(?:earlier|older)\srelease|a\srelease\s(?:that|without)`)
 	exempt := []string{
-		"upgrading-weir.md",
+		"../CHANGELOG.md",
 		"compatibility.md", // says which versions work together
 	}
 	for page, text := range pages(t) {
 		if m := note.FindString(text); m != "" && !slices.Contains(exempt, page) {
-			t.Errorf("%s: move the note with %q to upgrading-weir.md, and name its release", page, m)
+			t.Errorf("%s: move the note with %q to CHANGELOG.md", page, m)
 		}
 	}
 }
