@@ -7,7 +7,6 @@ toolchain go1.27.3
 require (
 	github.com/bufbuild/protocompile v0.14.1
 	github.com/evanw/esbuild v0.28.2
-	golang.org/x/exp v0.0.0-20260824195058-e88cd73687aa
 	golang.org/x/tools v0.51.0
 	google.golang.org/protobuf v1.36.12
 	honnef.co/go/tools v0.8.2
@@ -24,7 +23,6 @@ require (
 )
 
 tool (
-	github.com/weirstream/weir/tools/apicheck
 	github.com/weirstream/weir/tools/pagebuild
 	github.com/weirstream/weir/tools/protogen
 	github.com/weirstream/weir/tools/typecheck

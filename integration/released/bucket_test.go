@@ -19,14 +19,11 @@ import (
 )
 
 // TestReleasedLogInBucket passes the leadership back and forth between a released and a current
-// JobManager whose HA metadata is in S3, where one of 0.1 keeps no index of the log. Each
-// leader compacts the log while the other stands by. A released TaskManager, and the commands of
-// both versions, find each leader through the bucket.
+// JobManager whose HA metadata is in S3. Each leader compacts the log while the other stands by. A
+// released TaskManager, and the commands of both versions, find each leader through the bucket.
 func TestReleasedLogInBucket(t *testing.T) {
 	t.Parallel()
-	if releaseIs(first01) {
-		t.Skip("this release keeps its HA metadata only in etcd")
-	}
+	skipUnlessServed(t)
 	const at = "s3://weir/storage"
 	server := servers.StartS3(t, "weir")
 	storage := filepath.Join(server.Bucket("weir"), "storage")
@@ -39,10 +36,10 @@ func TestReleasedLogInBucket(t *testing.T) {
 	args := c.TaskManagers[0].Args
 	args[slices.Index(args, "--jobmanager")+1] = at
 	fillLog(t, storage, 900) // so that the second leader enters the next block
-	startReleased(c, *release)
+	startReleased(c)
 	c.AwaitSlots(2)
 	out := filepath.Join(c.Dir, "results")
-	program := []string{releasedBinary(t, *release, everyState), "--", "--out", out, "--rate"}
+	program := []string{releasedBinary(t, Newest(), everyState), "--", "--out", out, "--rate"}
 	id := c.Submit(slices.Concat([]string{"-p", "2", "-D", "execution.checkpointing.interval=50ms"}, program,
 		[]string{"1"})...)
 	for round := range 3 {
@@ -63,9 +60,6 @@ func TestReleasedLogInBucket(t *testing.T) {
 		before := c.AwaitJob(id, "has a checkpoint", harness.HasCheckpoint(1))
 		c.JobManagers[leader].Kill(t)
 		c.CheckUnharmed(before, "a leader of the other version")
-	}
-	if releaseIs(last01, only02) { // see TestReleasedCommandRefuses
-		c.CLI = ""
 	}
 	c.AwaitFinished(c.Resume(id, append(program, "5000")...))
 	checkResults(t, out)

@@ -70,11 +70,11 @@ func requireInFlight(t *testing.T, path string) {
 // writeInFlight runs backlog of the release in one process, and archives its second checkpoint.
 func writeInFlight(t *testing.T) {
 	t.Helper()
-	archive := inFlightArchive(*release)
+	archive := inFlightArchive(Newest())
 	if _, err := os.Stat(archive); err == nil {
 		t.Fatalf("%s already exists, and the data of a release must not be overwritten", archive)
 	}
-	job := exec.CommandContext(t.Context(), releasedBinary(t, *release, backlog),
+	job := exec.CommandContext(t.Context(), releasedBinary(t, Newest(), backlog),
 		"--out", t.TempDir(), "--pause", "1ms", "--checkpoints", storedDir)
 	job.Stderr = t.Output()
 	lockStoredDir(t)

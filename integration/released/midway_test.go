@@ -107,10 +107,7 @@ func TestReleasedStoredMidway(t *testing.T) {
 		return
 	}
 	program := harness.Binary(t, midway)
-	for _, commit := range Commits() {
-		if slices.Contains(withoutViews, commit[:7]) {
-			continue
-		}
+	for _, commit := range since(first04) {
 		for _, s := range scenes {
 			for _, parallelism := range s.parallelisms {
 				t.Run(commit[:7]+"/"+s.name+"/"+parallelism, func(t *testing.T) {
@@ -167,16 +164,16 @@ func storedCheckpoint(t *testing.T) string {
 // the results.
 func writeMidway(t *testing.T, s scene) {
 	t.Helper()
-	archive := s.archive(*release)
+	archive := s.archive(Newest())
 	if _, err := os.Stat(archive); err == nil {
 		t.Fatalf("%s already exists, and the data of a release must not be overwritten", archive)
 	}
 	lockStoredDir(t)
 	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 2, Late: true,
 		Settings: []string{"execution.checkpointing.dir=" + filepath.Join(storedDir, "checkpoints")}})
-	startReleased(c, *release)
+	startReleased(c)
 	c.AwaitSlots(2)
-	_, path := stall(c, releasedBinary(t, *release, midway), s)
+	_, path := stall(c, releasedBinary(t, Newest(), midway), s)
 	c.JobManagers[0].Kill(t)
 	c.TaskManagers[0].Kill(t)
 	// An archive keeps no modification times, so the test writes the input again.

@@ -1,21 +1,29 @@
-// Package released gives tests the source of Weir's releases. commits.txt lists the releases,
-// oldest first, and docs/compatibility.md describes the compatibility that their users can rely on.
+// Package released tests today's code against Weir's releases. commits.txt lists the releases, oldest
+// first, and docs/compatibility.md has the promises that are tested here.
 //
-// The tests compare the API of every release with the current one, and run its examples and tests
-// against the current packages, which does not require building the release. Programs and daemons
-// are built from the release that the flag -release names, and from 9f1c307 for what is specific to
-// 0.1. The package reads the history of this repository with git and never fetches anything. It has
-// no state and no goroutines, and the caller owns all folders.
+//   - Stored data of every release opens. The folder testdata has archives that the binaries of each
+//     release have written, and the tests named TestReleasedStored… continue their jobs.
+//   - Programs that follow the pages and examples of a release keep working, from 0.5 on. See
+//     TestReleasedPrograms, and breaks_test.go for the deliberate exceptions.
+//   - The daemons, commands and job binaries of the newest release work with the current ones, as long
+//     as weirpb.OldestVersion includes that release. These tests build it from its commit.
 //
-// The folders everystate, backlog, tableload, changefeed and midway hold jobs. The tests build these
-// jobs with a release and run them on a current cluster. They also open data that clusters of all
-// releases have stored. The tests need the build tag cluster, and are skipped if the checkout lacks a
-// commit that they need.
+// The other folders hold the jobs of these tests. Each is built both with a release and with the
+// current code. The tests need the build tag cluster. They read the history of this repository with
+// git, never fetch anything, and fail if the checkout lacks a commit that they need.
 //
-// For a new release, append its commit to commits.txt, store data with it (see TestReleasedStored),
-// and freeze its plans (see TestFrozenGraphs in package job).
+// For a new release:
 //
-// The package is for tests and not for import.
+//  1. Append its commit to commits.txt.
+//  2. Store its data, and commit the new folders of testdata. Never change an archive afterwards.
+//     The command is at the flag -store, in stored_test.go.
+//  3. Freeze its plans; see TestFrozenGraphs in package job.
+//  4. Run TestReleasedPrograms. If a page quotes a file that a user could not build, give that file a
+//     substitute, as the test describes.
+//  5. Raise the version in flags.mk and weirpb.OldestVersion, and run all tests of this package.
+//
+// The package has no state and no goroutines, and the caller owns all folders. It is for tests and
+// not for import.
 package released
 
 import (

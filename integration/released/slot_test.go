@@ -21,11 +21,9 @@ import (
 // snapshots are not archived, because they are of no use without their server.
 func TestReleasedSlot(t *testing.T) {
 	t.Parallel()
-	if releaseIs(withoutTables...) {
-		t.Skip("this release does not read PostgreSQL's changes")
-	}
+	skipUnlessServed(t)
 	const rows = 10_000
-	old := releasedBinary(t, *release, changeFeed)
+	old := releasedBinary(t, Newest(), changeFeed)
 	today := harness.Binary(t, changeFeed)
 	server := servers.StartPostgres(t)
 	execute(t, server, "ALTER SYSTEM SET wal_level = logical")

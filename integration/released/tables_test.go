@@ -25,13 +25,10 @@ import (
 func TestReleasedStoredTables(t *testing.T) {
 	t.Parallel()
 	if *store {
-		writeStoredTables(t, tablesArchive(*release))
+		writeStoredTables(t, tablesArchive(Newest()))
 		return
 	}
-	for _, commit := range Commits() {
-		if slices.Contains(withoutTables, commit[:7]) {
-			continue
-		}
+	for _, commit := range since(first03) {
 		t.Run(commit[:7], func(t *testing.T) {
 			lockStoredDir(t)
 			unpackStored(t, tablesArchive(commit), storedDir)
@@ -166,7 +163,7 @@ func installTableLoad(c *harness.Cluster, name, program string, args ...string) 
 func writeStoredTables(t *testing.T, archive string) {
 	t.Helper()
 	c := startStored(t, filepath.Dir(archive), "storage")
-	program := releasedBinary(t, *release, tableLoad)
+	program := releasedBinary(t, Newest(), tableLoad)
 	loaded := installTableLoad(c, "loaded", program, "--orders", "10")
 	loading := installTableLoad(c, "loading", program, "--changes", "10")
 	for _, id := range []string{loaded, loading} {

@@ -3,9 +3,10 @@
 package released
 
 import (
-	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -14,6 +15,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
 	"github.com/weirstream/weir/internal/base/buildflags"
+	"github.com/weirstream/weir/internal/connector/instrument"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
@@ -24,14 +26,10 @@ import (
 // savepoint. Its results must equal those of an undisturbed job.
 func TestReleasedMixed(t *testing.T) {
 	t.Parallel()
+	skipUnlessServed(t)
 	c := harness.NewCluster(t, harness.Layout{JobManagers: 2, TaskManagers: 2, Etcd: true, Late: true})
-	startReleased(c, *release)
+	startReleased(c)
 	id, finish := submitOldJob(c)
-	refusal := "is too new"
-	if releaseIs(first01, last01) {
-		refusal = "the cluster runs 0.1"
-	}
-	harness.CheckError(t, harness.Begin(t, "-m", c.REST[0], "run", harness.Trouble(t)).Await(), 5, refusal)
 	for round := range 2 {
 		leader, standby := round, 1-round
 		before := c.AwaitJob(id, "has a checkpoint", harness.HasCheckpoint(1))
@@ -71,39 +69,28 @@ func TestReleasedMixed(t *testing.T) {
 	finish()
 }
 
-// TestReleasedMinors runs a released job while the daemons are upgraded to the next minor version
-// and then to a much later one, both in the supported order and in unsupported ones.
+// TestReleasedMinors runs a released job while the daemons are upgraded, both in the supported order
+// and in unsupported ones.
 func TestReleasedMinors(t *testing.T) {
 	t.Parallel()
+	skipUnlessServed(t)
 	c := harness.NewCluster(t, harness.Layout{JobManagers: 2, TaskManagers: 2, Etcd: true, Late: true})
 	first, second := c.JobManagers[0], c.JobManagers[1]
-	c.CLI = releasedBinary(t, *release, "./cmd/weir")
-	c.TaskManagers[0].Program = c.CLI
-	ofJob := weirpb.MinorOf(strings.Fields(c.Must("version").Stdout)[1])
-	c.CLI = asVersion(c, harness.Weir(t), ofJob+1)
-	first.Program, c.TaskManagers[1].Program = c.CLI, c.CLI
-	for _, p := range append([]*harness.Process{first}, c.TaskManagers...) {
-		p.Start(t)
-	}
+	startReleased(c)
 	id, finish := submitOldJob(c)
 	before := c.AwaitJob(id, "has a checkpoint", harness.HasCheckpoint(1))
-	nextMajor := weirpb.MinorOf("1.7")
-	later := asVersion(c, harness.Weir(t), nextMajor)
-	newJob := asVersion(c, harness.Trouble(t), nextMajor)
+	newJob := harness.Trouble(t)
 	harness.CheckError(t, c.Run("run", newJob), 5, "is too new", "upgrade the cluster first")
 
 	// Upgrade the JobManagers first. Programs of the new version get no slots until the
 	// TaskManagers are upgraded too.
-	second.Program = later
 	second.Start(t)
 	c.AwaitStandby(1, 0)
 	first.Terminate(c.T)
-	c.CheckUnharmed(before, "a leader of the next major version")
+	c.CheckUnharmed(before, "a leader of the current version")
 	harness.CheckError(t, c.Run("upgrade", id, newJob, "--", "-n", "1"), 5, "gets no slots on older TaskManagers")
 	for _, p := range c.TaskManagers {
-		p.Terminate(c.T)
-		p.Program = later
-		p.Start(t)
+		replaceDaemon(c, p)
 		before = c.AwaitJob(id, "runs on both TaskManagers again", func(j *api.Job) bool {
 			return j.Incarnation > before.Incarnation && harness.IsRunning(j) && j.Parallelism == 2
 		})
@@ -130,7 +117,7 @@ func TestReleasedMinors(t *testing.T) {
 func submitOldJob(c *harness.Cluster) (id string, finish func()) {
 	c.T.Helper()
 	out := filepath.Join(c.Dir, "results")
-	program := []string{releasedBinary(c.T, *release, everyState), "--", "--out", out, "--rate"}
+	program := []string{releasedBinary(c.T, Newest(), everyState), "--", "--out", out, "--rate"}
 	c.AwaitSlots(2)
 	id = c.Submit(slices.Concat(harness.FastRecovery, []string{"-p", "2"}, program, []string{"2"})...)
 	return id, func() {
@@ -139,24 +126,87 @@ func submitOldJob(c *harness.Cluster) (id string, finish func()) {
 	}
 }
 
-// asVersion returns a copy of a current binary that reports a different minor version. To avoid
-// another build, it patches the version in the copy of flags.mk that is embedded in the binary.
-func asVersion(c *harness.Cluster, binary string, minor weirpb.Minor) string {
-	c.T.Helper()
-	own := []byte("VERSION := " + buildflags.Version())
-	other := bytes.Repeat([]byte(" "), len(own))
-	copy(other, "VERSION:="+minor.String()+".0")
-	text, err := os.ReadFile(binary)
-	if err != nil || bytes.Count(text, own) != 1 {
-		c.T.Fatalf("find %q in %s: %v", own, binary, err)
+// TestReleasedRefusals checks that a cluster refuses the programs, commands and TaskManagers of the
+// versions that it does not serve, and that its job is not harmed by them.
+func TestReleasedRefusals(t *testing.T) {
+	t.Parallel()
+	c := harness.NewCluster(t, harness.Layout{TaskManagers: 2, Slots: 2, Late: true})
+	c.JobManagers[0].Start(t)
+	c.TaskManagers[0].Start(t)
+	c.AwaitSlots(2)
+	job := harness.Numbering{Output: filepath.Join(c.Dir, "output"), N: 100_000}
+	id := c.Submit(slices.Concat(harness.FastRecovery, []string{"-p", "1", harness.Trouble(t)}, job.Args(10))...)
+	before := c.AwaitJob(id, "has a checkpoint", harness.HasCheckpoint(1))
+	tooOld, tooNew := oldestServed-1, weirpb.MinorOf(buildflags.Version())+1
+	for _, x := range []struct {
+		minor         weirpb.Minor
+		weir, program string
+		refusal       string
+	}{
+		{tooOld, releasedBinary(t, Newest(), "./cmd/weir"), releasedBinary(t, Newest(), trouble), "too old"},
+		{tooNew, harness.Weir(t), harness.Trouble(t), "too new"},
+	} {
+		program, weir := asVersion(t, x.program, x.minor), asVersion(t, x.weir, x.minor)
+		harness.CheckError(t, c.Run("run", program), 5, x.refusal)
+		harness.CheckError(t, c.Run(slices.Concat([]string{"upgrade", id, program}, job.Args(10))...), 5, x.refusal)
+
+		c.CLI = weir
+		harness.CheckError(t, c.Run("run", harness.Trouble(t)), 5, x.refusal)
+		c.CLI = ""
+
+		p := c.TaskManagers[1]
+		p.Program = weir
+		p.Start(t)
+		p.AwaitLog(t, x.refusal)
+		if all, err := c.Client.TaskManagers(t.Context()); err != nil || len(all) != 1 {
+			t.Errorf("a TaskManager of %v has registered: %+v, %v", x.minor, all, err)
+		}
+		p.Close()
 	}
-	path := filepath.Join(c.Dir, filepath.Base(binary)+"-"+minor.String())
+	c.CheckUnharmed(before, "a refused version")
+}
+
+// TestReleasedChaos checks that `weir chaos` refuses a program that is too old, and above all one that
+// ignores the request to replace its sinks, as those of 0.1 do.
+func TestReleasedChaos(t *testing.T) {
+	t.Parallel()
+	program := releasedBinary(t, Newest(), trouble)
+	for _, old := range []string{
+		asVersion(t, program, oldestServed-1),
+		patched(t, program, regexp.MustCompile(instrument.Env), "WEIR_UNKNOWN"),
+	} {
+		out := filepath.Join(t.TempDir(), "output")
+		harness.CheckError(t, harness.Begin(t, "chaos", old, "--", "--n", "100", "--output", out).Await(), 5)
+		if _, err := os.Stat(out); !os.IsNotExist(err) {
+			t.Errorf("the program has used its real sink: %v", err)
+		}
+	}
+}
+
+// asVersion returns a copy of a binary that reports a different minor version. To avoid another
+// build, it patches the version in the copy of flags.mk that is embedded in the binary.
+func asVersion(t *testing.T, binary string, minor weirpb.Minor) string {
+	t.Helper()
+	return patched(t, binary, versionLine, "VERSION:="+minor.String()+".0")
+}
+
+// patched returns a copy of a binary in which the only match of old is replaced. The replacement is
+// padded with spaces, and must not be longer than the match.
+func patched(t *testing.T, binary string, old *regexp.Regexp, replacement string) string {
+	t.Helper()
+	text, err := os.ReadFile(binary)
+	found := old.FindAll(text, -1)
+	if err != nil || len(found) != 1 || len(found[0]) < len(replacement) {
+		t.Fatalf("%s has %q, want one match of %v with room for %q: %v", binary, found, old, replacement, err)
+	}
+	copy(found[0], fmt.Sprintf("%-*s", len(found[0]), replacement))
+	path := filepath.Join(t.TempDir(), filepath.Base(binary))
 	// Block forks during the write. A forked child would inherit the open file, and executing the
 	// file would then fail with ETXTBSY.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
-	if err := os.WriteFile(path, bytes.Replace(text, own, other, 1), 0o700); err != nil {
-		c.T.Fatal(err)
+	if err := os.WriteFile(path, text, 0o700); err != nil {
+		t.Fatal(err)
 	}
 	return path
 }
