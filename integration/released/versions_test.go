@@ -126,8 +126,8 @@ func submitOldJob(c *harness.Cluster) (id string, finish func()) {
 	}
 }
 
-// TestReleasedRefusals checks that a cluster refuses the programs, commands and TaskManagers of the
-// versions that it does not serve, and that its job is not harmed by them.
+// TestReleasedRefusals checks that a cluster refuses the programs and TaskManagers of the versions
+// that it does not serve, that a newer command submits nothing, and that none of them harms a job.
 func TestReleasedRefusals(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, harness.Layout{TaskManagers: 2, Slots: 2, Late: true})
@@ -146,16 +146,12 @@ func TestReleasedRefusals(t *testing.T) {
 		{tooOld, releasedBinary(t, Newest(), "./cmd/weir"), releasedBinary(t, Newest(), trouble), "too old"},
 		{tooNew, harness.Weir(t), harness.Trouble(t), "too new"},
 	} {
-		program, weir := asVersion(t, x.program, x.minor), asVersion(t, x.weir, x.minor)
+		program := asVersion(t, x.program, x.minor)
 		harness.CheckError(t, c.Run("run", program), 5, x.refusal)
 		harness.CheckError(t, c.Run(slices.Concat([]string{"upgrade", id, program}, job.Args(10))...), 5, x.refusal)
 
-		c.CLI = weir
-		harness.CheckError(t, c.Run("run", harness.Trouble(t)), 5, x.refusal)
-		c.CLI = ""
-
 		p := c.TaskManagers[1]
-		p.Program = weir
+		p.Program = asVersion(t, x.weir, x.minor)
 		p.Start(t)
 		p.AwaitLog(t, x.refusal)
 		if all, err := c.Client.TaskManagers(t.Context()); err != nil || len(all) != 1 {
@@ -163,6 +159,8 @@ func TestReleasedRefusals(t *testing.T) {
 		}
 		p.Close()
 	}
+	c.CLI = asVersion(t, harness.Weir(t), tooNew)
+	harness.CheckError(t, c.Run("run", harness.Trouble(t)), 5, "too new")
 	c.CheckUnharmed(before, "a refused version")
 }
 
