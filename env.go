@@ -293,6 +293,7 @@ type declaration struct {
 	planned
 	key         []byte    // codec.Schema of the key
 	timed       bool      // it sets the event time of records
+	splitsUnion bool      // it is timed, and has one of the inputs that the program has declared
 	bounded     bool      // it is a source that ends
 	ends, loads bool      // as the program has declared the source, or as a test has replaced it
 	reloads     bool      // see metapb.Operator

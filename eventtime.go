@@ -231,6 +231,7 @@ func (e *Env) declareTime(uid string, from []upstream, watermarks any, opts []Op
 	}
 	// Each source of a union gets an operator of its own, so that the union follows the watermarks.
 	var timed []upstream
+	d.splitsUnion = len(d.inputs) > 1
 	for i, in := range d.inputs {
 		if d.inputs = []input{in}; i > 0 {
 			d.uid = fmt.Sprintf("%s#%d", id.uid, i+1)

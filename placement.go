@@ -48,6 +48,10 @@ func (e *Env) placeOperators() error {
 				// The program declared a chain, which needs no codec: move with the producer.
 				op.Parallelism = producer.Parallelism
 			}
+		} else if !d.combines && (d.splitsUnion || d.opts.parallelism != e.declared[from].opts.parallelism) {
+			// In 0.1 this was an edge, so a checkpoint may have records in flight on it. If the type has no
+			// codec, there are none.
+			_ = e.addEdge(i, 0)
 		}
 		behindAsync[i] = d.async || behindAsync[from] && op.Parallelism == producer.Parallelism
 	}

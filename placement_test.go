@@ -7,11 +7,38 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirstream/weir/connectors/generator"
 	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/window"
 )
 
 func timeOfNumber(n uint64) time.Time { return time.UnixMilli(int64(n)) }
+
+// TestMovedOperatorsKeepCodecs checks which chained operators can take records in flight: those that had
+// an edge before the planner moved operators.
+func TestMovedOperatorsKeepCodecs(t *testing.T) {
+	plan, _, err := ProgramFor(nil, func(string) string { return "" }, func(env *Env) error {
+		numbers := func(uid string, opts ...Option) *Stream[uint64] {
+			return env.From(uid, generator.Range(1, Self[uint64]), opts...)
+		}
+		numbers("one", Parallelism(1)).Map("map", Self).EventTime(timeOfNumber, 0).Discard("out")
+		numbers("a").Union(numbers("b")).EventTime(timeOfNumber, 0).Discard("united")
+		numbers("plain").EventTime(timeOfNumber, 0).Discard("chained")
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, op := range plan.Operators {
+		if headOf(plan, op) != op && len(op.Inputs[0].RecordSchema) > 0 {
+			got = append(got, op.Uid)
+		}
+	}
+	if want := "map a-time a-time#2"; strings.Join(got, " ") != want {
+		t.Errorf("got %q, want %s", got, want)
+	}
+}
 
 // TestPlacement compares the chains of programs at a job parallelism of 4, and their warnings.
 func TestPlacement(t *testing.T) {

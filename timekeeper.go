@@ -97,8 +97,9 @@ func (k *timeKeeper) aheadAt(at int64) bool {
 	return at > watermark.Min && behind(at, k.maxDrift) > k.earliest
 }
 
-// Resume implements operator.TimeKeeper.
+// Resume implements operator.TimeKeeper. It forgets the records so far.
 func (k *timeKeeper) Resume(at int64) {
+	k.splits = k.splits[:0]
 	k.reached, k.report = at, watermark.Report{Low: watermark.Min, High: at}
 	k.farthest = farthestTime(k.rt.Turn, k.maxAhead)
 }

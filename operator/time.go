@@ -49,8 +49,9 @@ type SplitReader interface {
 // TimeKeeper is an operator that sets the event time of records and makes watermarks for
 // the operators behind it. It ignores watermarks that it receives.
 type TimeKeeper interface {
-	// Resume is called once before the first record. at is the operator's watermark in the
-	// snapshot that the subtask starts from, or math.MinInt64.
+	// Resume is called before the first record, and again after restored records whose times must
+	// not count. at is the operator's watermark in the snapshot that the subtask starts from, or
+	// math.MinInt64.
 	Resume(at int64)
 	// Tick is called regularly between batches: at least once in Runtime.WatermarkInterval
 	// while there are records, and when they pause. splits are those of the source that the

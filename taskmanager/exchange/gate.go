@@ -56,15 +56,15 @@ type Gate struct {
 	wake  func()
 
 	// Of the consumer's goroutine.
-	restored *restored // records to deliver before all others; nil: none, or all were delivered
-	capture  *capture  // of an unaligned checkpoint, or nil
-	metered  bool      // see Meter
-	polled   uint64    // bytes that Poll has delivered while metered
-	scratch  []byte    // for edgeCore.sizeOf
-	taken    GateStats // without Queued, Memory and Room
-	spare    []any     // for each input, a used batch to decode the next frame into
-	deep     bool      // see SetDeep
-	unseen   []unseen  // scratch of LookAhead
+	restored *StoredRecords // records to deliver before all others; nil: none, or all were delivered
+	capture  *capture       // of an unaligned checkpoint, or nil
+	metered  bool           // see Meter
+	polled   uint64         // bytes that Poll has delivered while metered
+	scratch  []byte         // for edgeCore.sizeOf
+	taken    GateStats      // without Queued, Memory and Room
+	spare    []any          // for each input, a used batch to decode the next frame into
+	deep     bool           // see SetDeep
+	unseen   []unseen       // scratch of LookAhead
 
 	mu sync.Mutex
 	// Guarded by mu, as are the channels' queues.

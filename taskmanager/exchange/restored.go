@@ -30,8 +30,9 @@ type StoredChannel struct {
 // the number of its first record in the source. A SkipFilter is called from any goroutine.
 type SkipFilter func(p Piece, first int64) (kept Piece, traces []string, err error)
 
-// restored holds the records in flight that a gate delivers after a restore.
-type restored struct {
+// StoredRecords decodes the records of StoredChannels, in order. One goroutine uses it.
+type StoredRecords struct {
+	edges    []*edgeCore // by input
 	channels []StoredChannel
 	movers   []codec.Mover // by channel: converts records to the edge's schema; nil: not needed
 	reader   *pieceReader
@@ -39,65 +40,94 @@ type restored struct {
 	spare    []any   // by input: a used batch
 }
 
-// Restore gives the gate the records that were in flight. It must be called before the first Poll. Poll delivers
-// these records before all others, in order. They are read in the background until ctx is done.
-func (g *Gate) Restore(ctx context.Context, channels []StoredChannel) error {
-	g.owner.Touch()
-	r := &restored{channels: channels, read: make([]int64, len(channels)), spare: make([]any, len(g.edges))}
+// ReadStored is Gate.Restore for an operator without a gate, whose only input is e. wake is called when
+// Poll may have another result than before. The caller must call Close.
+func ReadStored(ctx context.Context, e AnyEdge, channels []StoredChannel, wake func()) (*StoredRecords, error) {
+	return readStored(ctx, []*edgeCore{e.core()}, channels, wake)
+}
+
+func readStored(ctx context.Context, edges []*edgeCore, channels []StoredChannel, wake func()) (*StoredRecords, error) {
+	r := &StoredRecords{edges: edges, channels: channels, read: make([]int64, len(channels)), spare: make([]any, len(edges))}
 	sources := make([]PieceSource, len(channels))
 	for i, c := range channels {
-		move, err := g.edges[c.Input].from(c.Source.State.RecordSchema)
+		move, err := edges[c.Input].from(c.Source.State.RecordSchema)
 		if err != nil {
-			return fmt.Errorf("%w: %w", statebackend.ErrSchema, err)
+			return nil, fmt.Errorf("%w: %w", statebackend.ErrSchema, err)
 		}
 		r.movers = append(r.movers, move)
 		sources[i] = c.Source
 	}
-	if len(channels) > 0 {
-		r.reader = newPieceReader(ctx, sources, g.wake)
-		g.restored = r
-		g.mu.Lock()
-		g.reader = r.reader
-		g.mu.Unlock()
+	r.reader = newPieceReader(ctx, sources, wake)
+	return r, nil
+}
+
+// Restore gives the gate the records that were in flight. It must be called before the first Poll. Poll delivers
+// these records before all others, in order. They are read in the background until ctx is done.
+func (g *Gate) Restore(ctx context.Context, channels []StoredChannel) (err error) {
+	g.owner.Touch()
+	if len(channels) == 0 {
+		return nil
 	}
+	if g.restored, err = readStored(ctx, g.edges, channels, g.wake); err != nil {
+		return err
+	}
+	g.mu.Lock()
+	g.reader = g.restored.reader
+	g.mu.Unlock()
 	return nil
 }
 
-// pollRestored returns the next batch of restored records. over: all were delivered.
+// pollRestored is StoredRecords.Poll for the records of the gate.
 func (g *Gate) pollRestored() (it Item, ok, over bool) {
-	r := g.restored
+	if it, ok, over = g.restored.Poll(); over {
+		g.restored.Close()
+		g.restored = nil
+	}
+	return it, ok, over
+}
+
+// Poll returns the next batch, or an Item with an error. ok is false if neither has been read yet, or if
+// all records were delivered; then over is set.
+func (r *StoredRecords) Poll() (it Item, ok, over bool) {
 	for {
 		p, i, err := r.reader.Next()
 		switch {
 		case err != nil:
-			return Item{Channel: Restored, Err: g.restoreError(r.channels[i], err)}, true, false
-		case p == nil && r.reader.Over():
-			r.reader.Close()
-			g.restored = nil
-			return Item{}, false, true
+			return r.failure(i, err), true, false
 		case p == nil:
-			return Item{}, false, false
+			return Item{}, false, r.reader.Over()
 		}
-		batch, left, err := g.restoredBatch(i, p)
+		batch, left, err := r.batch(i, p)
 		if err != nil {
-			return Item{Channel: Restored, Err: g.restoreError(r.channels[i], err)}, true, false
+			return r.failure(i, err), true, false
 		}
 		it := Item{Channel: Restored, Input: r.channels[i].Input, Batch: batch}
 		if left > 0 {
 			return it, true, false
 		}
-		g.Release(it)
+		if batch != nil {
+			r.Release(it)
+		}
 	}
 }
 
-func (g *Gate) restoreError(c StoredChannel, err error) error {
-	return fmt.Errorf("restore records in flight from %q: %w", c.Source.State.FromUid, err)
+// Release recycles a batch that Poll has returned.
+func (r *StoredRecords) Release(it Item) {
+	r.edges[it.Input].recycle(it.Batch)
+	r.spare[it.Input] = it.Batch
 }
 
-// restoredBatch decodes a piece of channel i. left is the number of its records that belong to this subtask.
-func (g *Gate) restoredBatch(i int, p Piece) (batch any, left int, err error) {
-	r, c := g.restored, g.restored.channels[i]
-	first := r.read[i]
+// Close stops reading.
+func (r *StoredRecords) Close() { r.reader.Close() }
+
+// failure returns the Item for an error of channel i.
+func (r *StoredRecords) failure(i int, err error) Item {
+	return Item{Channel: Restored, Err: fmt.Errorf("restore records in flight from %q: %w", r.channels[i].Source.State.FromUid, err)}
+}
+
+// batch decodes a piece of channel i. left is the number of its records that belong to this subtask.
+func (r *StoredRecords) batch(i int, p Piece) (batch any, left int, err error) {
+	c, first := r.channels[i], r.read[i]
 	r.read[i] += int64(p.Records())
 	var traces []string
 	if c.SkipFilter != nil {
@@ -110,7 +140,7 @@ func (g *Gate) restoredBatch(i int, p Piece) (batch any, left int, err error) {
 			return nil, 0, undecodable(err)
 		}
 	}
-	e, free := g.edges[c.Input], r.spare[c.Input]
+	e, free := r.edges[c.Input], r.spare[c.Input]
 	r.spare[c.Input] = nil
 	f := frameOfPiece(p)
 	defer f.release()
@@ -132,9 +162,10 @@ func undecodable(err error) error {
 
 // releaseRestored recycles the batch of a restored item.
 func (g *Gate) releaseRestored(it Item) {
-	g.edges[it.Input].recycle(it.Batch)
 	if g.restored != nil {
-		g.restored.spare[it.Input] = it.Batch
+		g.restored.Release(it)
+	} else {
+		g.edges[it.Input].recycle(it.Batch)
 	}
 }
 

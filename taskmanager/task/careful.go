@@ -137,14 +137,13 @@ func (c *careful) set(w work) {
 	c.notes.Set(w.Work)
 }
 
-// begin notes that the head processes a record. The caller calls doing afterwards.
-func (c *careful) begin(value any, trace string) {
-	head := c.t.chain[0]
-	c.t.doing(0, notCareful)
-	c.set(work{Work: poison.Work{UID: head.plan.Uid, Trace: trace}}) // MarshalJSON is code of the program
+// begin notes that a record enters the chain at operator in. The caller calls doing afterwards.
+func (c *careful) begin(in *instance, value any, trace string) {
+	c.t.doing(in.number, notCareful)
+	c.set(work{Work: poison.Work{UID: in.plan.Uid, Trace: trace}}) // MarshalJSON is code of the program
 	w := c.now
 	w.Value = describe(value, c.t.o.Redact)
-	c.enter(w, head, value)
+	c.enter(w, in, value)
 }
 
 // enter notes that operator in receives v during w.
@@ -231,13 +230,13 @@ func (in *instance) buffers() bool {
 		len(in.prepare)+len(in.snapshot)+len(in.flush)+len(in.commit)+len(in.end) > 0
 }
 
-// runOne processes the next record of b.
-func (c *careful) runOne(consumer exchange.Consumer, b *openBatch) (next int) {
+// runOne passes the next record of b to operator in.
+func (c *careful) runOne(in *instance, consumer exchange.Consumer, b *openBatch) (next int) {
 	if c.t.interrupted() {
 		return b.at
 	}
 	one, value, trace := consumer.Pick(b.Batch, b.at)
-	c.begin(value, c.traceOfNext(b, trace))
+	c.begin(in, value, c.traceOfNext(b, trace))
 	consumer.Run(one, 0)
 	c.t.doing(0, "")
 	return b.at + 1

@@ -147,7 +147,7 @@ func (t *Task) failure(err error) *Failure {
 		f.Fatal = false
 	}
 	_ = t.guard(func() error { // this call runs the code that may have failed
-		if t.head != nil && t.phase != initializing {
+		if t.head != nil && t.phase != initializing && !t.replaying {
 			f.Position = t.head.position()
 		}
 		return nil

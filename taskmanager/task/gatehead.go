@@ -128,7 +128,7 @@ func (h *gateHead) run(b *openBatch) (progress bool, err error) {
 	var next int
 	watched := t.watchKeys()
 	if t.careful != nil {
-		next = t.careful.runOne(c, b)
+		next = t.careful.runOne(t.chain[0], c, b)
 	} else {
 		t.doing(0, notCareful)
 		next = c.Run(b.Batch, b.at)

@@ -249,7 +249,7 @@ func (t *Task) restoreChannels() error {
 			return fmt.Errorf("restore records in flight from %q: %w", c.State.FromUid, err)
 		}
 		channels = append(channels, exchange.StoredChannel{
-			Input: at, Groups: groups, All: groups == theirs, Source: source, SkipFilter: t.skipFilterOf(c, at),
+			Input: at, Groups: groups, All: groups == theirs, Source: source, SkipFilter: t.skipFilterOf(c, in, int(c.Input)),
 		})
 	}
 	if len(channels) == 0 {

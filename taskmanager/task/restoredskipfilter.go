@@ -35,11 +35,11 @@ type restoredSkipFilter struct {
 	combined bool     // a record may be the aggregate of many, so none is named
 }
 
-// skipFilterOf returns the StoredChannel.SkipFilter for c, which belongs to an input of the vertex.
-func (t *Task) skipFilterOf(c *weirpb.RestoredChannel, input int) exchange.SkipFilter {
-	producer := t.o.Graph.Edges[t.vertex.Inputs[input]].FromOperator
+// skipFilterOf returns the StoredChannel.SkipFilter for c, which belongs to an input of operator to.
+func (t *Task) skipFilterOf(c *weirpb.RestoredChannel, to *instance, input int) exchange.SkipFilter {
+	producer := to.plan.Inputs[input].From
 	s := &restoredSkipFilter{
-		t: t, from: c.State.FromUid, to: t.UID(), name: c.Name, schema: c.State.RecordSchema,
+		t: t, from: c.State.FromUid, to: to.plan.Uid, name: c.Name, schema: c.State.RecordSchema,
 		careful: t.careful != nil, combined: t.o.Program.Operators[producer].Combines,
 	}
 	for _, r := range t.o.Replay.GetSkips() {

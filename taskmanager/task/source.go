@@ -303,7 +303,7 @@ func (h *typedBatch[T]) pushCarefully(timed, all bool) {
 			t.rt.Time = h.b.Times[h.at]
 		}
 		v := h.b.Values[h.at]
-		t.careful.begin(v, h.skipFilter.traces[h.at])
+		t.careful.begin(t.chain[0], v, h.skipFilter.traces[h.at])
 		h.at++
 		h.out.Emit(v)
 	}

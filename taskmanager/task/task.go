@@ -62,6 +62,7 @@ type Task struct {
 	head       head
 	stepped    bool         // a Stepper runs the turns
 	releasedBy []string     // of Stream.Then: its own uid, once the first stream has ended; see awaitLater
+	replaying  bool         // the present record is a restored one of a chained operator, and not of the head
 	fed        bool         // the head is a fedHead, whose input never pauses by itself
 	timers     table.Timers // nil if there is no timer callback
 	onTimer    func(table.Timer, operator.TimeDomain) error
@@ -327,6 +328,9 @@ func (t *Task) begin() error {
 		return nil
 	}
 	t.phase.to(running)
+	if err := t.replayChained(); err != nil || t.cancelled() {
+		return err
+	}
 	t.status(weirpb.SubtaskStatus_STATE_RUNNING, nil)
 	t.alarm = time.AfterFunc(time.Hour, t.attend)
 	if t.gate != nil {
