@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/base/logfile"
 	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/internal/cluster/config"
@@ -119,10 +120,14 @@ func localSettings(plan *metapb.Plan, w io.Writer) (map[string]string, error) {
 	return settings, nil
 }
 
-// localHint returns what to set for a snapshot that `weir run` would restore with -n, or "".
+// localHint returns what to set for a snapshot that `weir run` would restore with another flag, or "".
 func localHint(err error) string {
 	var e *api.Error
-	if errors.As(err, &e) && slices.ContainsFunc(e.Hints, func(h string) bool { return strings.HasSuffix(h, " -n") }) {
+	switch {
+	case !errors.As(err, &e):
+	case slices.ContainsFunc(e.Hints, func(h string) bool { return strings.Contains(h, advice.TypeOrderFlag) }):
+		return strings.ReplaceAll("\n  "+strings.Join(e.Hints, "\n  "), advice.TypeOrderFlag, config.TypeOrder.EnvName()+"=")
+	case slices.ContainsFunc(e.Hints, func(h string) bool { return strings.HasSuffix(h, " -n") }):
 		return "; to drop that state, set " + config.RestoreUnclaimed.EnvName() + "=true"
 	}
 	return ""

@@ -16,16 +16,17 @@ import (
 // schema names its successor. A program that returns to an earlier layout adds a schema, so that
 // its own values can be told from those that were written before.
 //
-// Programs of version 0.1 reuse the ordinal of an earlier layout and record no successors. The
-// order of their schemas is taken from the ordinals. JobManagers of 0.2 to 0.5 have marked the
-// current one as its own successor.
+// Programs of version 0.1 have reused the ordinal of an earlier layout and recorded no successors;
+// JobManagers of 0.2 to 0.5 have marked the current schema for them. The order is then taken from the
+// ordinals. Where that may be wrong, the user must state it: see order.go.
 //
 // A reload may discard the values of all schemas so far (metapb.Schema.Values). These stay listed,
 // because runs name them, but no conversion leads from them to later schemas.
 type History struct {
 	Schemas []*metapb.Schema // by ordinal; empty if the state is not listed
 	Current *metapb.Schema   // of the program that wrote the snapshot
-	Guessed bool             // Current is not recorded
+	Ordered bool             // all successors are recorded
+	Guessed bool             // not even Current is recorded
 
 	next  map[uint32]*metapb.Schema // successors, by ordinal
 	named codec.Schema              // Current with the former names that all schemas record
@@ -35,13 +36,15 @@ type History struct {
 // schema is not recorded, it is assumed to be the newest with the layout of program, which may be
 // nil, or else the newest of all. So values in the program's own layout never lose a field by a guess.
 func HistoryOf(listed []*metapb.Schema, state uint32, program codec.Schema) (History, error) {
-	h := History{Schemas: schemasOf(listed, state), next: map[uint32]*metapb.Schema{}}
+	h := History{Schemas: schemasOf(listed, state), Ordered: true, next: map[uint32]*metapb.Schema{}}
 	if len(h.Schemas) == 0 {
 		return h, nil
 	}
 	for _, s := range h.Schemas {
 		if s.Successor != nil && *s.Successor == s.Ordinal || len(h.Schemas) == 1 {
 			h.Current = s
+		} else if s.Successor == nil {
+			h.Ordered = false
 		}
 	}
 	if h.Guessed = h.Current == nil; h.Guessed {

@@ -57,7 +57,7 @@ func TestHistory(t *testing.T) {
 		"a rollback to a released one":   {continued(t, marked(continued(t, nil, "AB"), 'A'), "A"), "A BA"},
 	} {
 		h, err := statebackend.HistoryOf(c.listed, 1, nil)
-		if err != nil || h.Guessed || len(h.Schemas) != len(strings.Fields(c.want)) {
+		if err != nil || !h.Ordered || h.Guessed || len(h.Schemas) != len(strings.Fields(c.want)) {
 			t.Fatalf("%s: %+v, %v", name, h, err)
 		}
 		for i, names := range strings.Fields(c.want) {

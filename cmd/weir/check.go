@@ -143,7 +143,9 @@ func (c *cli) compare(m *metapb.CheckpointMetadata, plan *metapb.Plan, request a
 		UidMap: uidMappings(request),
 	}
 	(&submission.SnapshotSource{Path: request.Path, Metadata: m}).SetAsOrigin(rec)
-	report := statecheck.Check(m, plan, statecheck.Options{AllowNonRestored: rec.AllowNonRestored, Graph: g, Reload: submission.Reloaded(rec)})
+	report := statecheck.Check(m, plan, statecheck.Options{
+		AllowNonRestored: rec.AllowNonRestored, Graph: g, Reload: submission.Reloaded(rec), TypeOrder: submission.TypeOrder(rec),
+	})
 	v, err := lineage.DecideOffline(rec, plan, lineage.Snapshot{Path: request.Path, Metadata: m, Report: report})
 	check := report.View()
 	if refusal, ok := errors.AsType[*api.Error](err); ok && report.Restorable {

@@ -186,6 +186,9 @@ func hintsWithNames(n *names) []advice.Hint {
 		advice.KeepRows(n.job(), advice.Migration(n.plain()), n.uid(), n.uid()),
 		advice.AddReload(n.uid(), n.uid()),
 		advice.KeepDeletedRows(),
+		// typeorder.go
+		advice.ReplayTypes([]advice.TypeOrder{{UID: n.uid(), State: n.job(), Types: []int{1, 2}}}, n.text()),
+		advice.ReadAsLastProgram([]advice.TypeOrder{{UID: n.uid(), State: n.job(), Types: []int{2}}}),
 	}
 	for _, e := range []advice.Ending{advice.HasEnded, advice.ByStop, advice.ByCancel} {
 		hints = append(hints,
@@ -501,7 +504,13 @@ func readSettings(pairs []string) (found []string, _ error) {
 	for i, uid := range job.ReloadedSources(typed[config.Reload.Key]) {
 		found = append(found, fmt.Sprintf("reload %d: %s", i, uid))
 	}
+	orders, malformed := advice.SplitTypeOrders(typed[config.TypeOrder.Key])
+	for _, o := range orders {
+		found = append(found, fmt.Sprintf("order %v: %s/%s", o.Types, o.UID, o.State))
+	}
+	err = errors.Join(err, malformed)
 	delete(typed, config.Reload.Key)
+	delete(typed, config.TypeOrder.Key)
 	for key, value := range typed {
 		found = append(found, key+": "+value)
 	}

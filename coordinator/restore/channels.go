@@ -112,7 +112,7 @@ func inputOf(g *job.Graph, index int, c *metapb.ChannelState) (input int, d meta
 	}
 	refuse := func(what string) error {
 		return fmt.Errorf("%w: %d records were in flight from operator %q to input %d of %q, %s; "+
-			"start from a savepoint, which has none; or start the old program from this checkpoint and upgrade it; "+
+			"start from a savepoint, which has none; or undo that change until the job has processed them; "+
 			"or allow non-restored state, which drops them",
 			ErrIncompatible, c.Records, c.FromUid, c.Input, op.Uid, what)
 	}
@@ -129,6 +129,10 @@ func inputOf(g *job.Graph, index int, c *metapb.ChannelState) (input int, d meta
 			}
 			return found, e.Distribution, nil
 		}
+	}
+	// The planner keeps the codec of an edge that it has turned into a chain.
+	if in := op.Inputs[found]; len(in.RecordSchema) > 0 {
+		return found, in.Distribution, nil
 	}
 	return 0, 0, refuse("which are chained to one another now")
 }

@@ -30,7 +30,7 @@
 //   - I64, I66: each key group and each split keeps its own watermark.
 //
 // Read plan.go, then redistribute.go and stateid.go. delivery.go decides how the state reaches the
-// workers.
+// workers, and migrate.go converts what programs of 0.1 have stored.
 //
 // This package is not for import.
 package restore

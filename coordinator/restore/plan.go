@@ -28,6 +28,8 @@ type Options struct {
 	Foreign bool
 	// Reload has the uids of the sources whose tables are loaded again, separated by commas.
 	Reload string
+	// TypeOrder has the orders of types that the snapshot does not record; see advice.JoinTypeOrders.
+	TypeOrder string
 }
 
 // Subtask is the state that one subtask of the new graph starts from.
@@ -105,7 +107,10 @@ func Plan(m *metapb.CheckpointMetadata, g *job.Graph, o Options) ([]Subtask, err
 	if m == nil {
 		return all, nil
 	}
-	whole := m
+	whole, err := Migrated(m, g.Plan, o.TypeOrder)
+	if err != nil {
+		return nil, err
+	}
 	m, tables, err := Reloaded(whole, g.Plan, o.Reload)
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package restore
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 )
@@ -64,11 +66,11 @@ func without[M proto.Message](m M, field protoreflect.Name) M {
 // not be changed.
 func Resolve(operators []*weirpb.RestoredOperator, m *metapb.CheckpointMetadata) error {
 	for _, r := range operators {
-		at := slices.IndexFunc(m.Operators, func(op *metapb.OperatorSnapshot) bool { return op.Uid == r.Uid })
-		if at < 0 {
+		op := cmp.Or(snapshotOf(m, r.Uid), snapshotOf(m, job.OwnerOf(r.Uid))) // see withUnionsSplit
+		if op == nil {
 			return fmt.Errorf("checkpoint %d has no operator %q", m.CheckpointId, r.Uid)
 		}
-		if missing := resolve(r, m.Operators[at]); missing != "" {
+		if missing := resolve(r, op); missing != "" {
 			return fmt.Errorf("operator %q of checkpoint %d lacks %s", r.Uid, m.CheckpointId, missing)
 		}
 	}

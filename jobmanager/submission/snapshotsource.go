@@ -176,13 +176,20 @@ func IsLost(err error) bool {
 
 // Options returns the options for restoring a job from s. rec is the job's metadata.
 func (s *SnapshotSource) Options(rec *metapb.JobRecord) restore.Options {
-	return restore.Options{AllowNonRestored: rec.AllowNonRestored, Folder: s.Base, Foreign: true, Reload: Reloaded(rec)}
+	return restore.Options{
+		AllowNonRestored: rec.AllowNonRestored, Folder: s.Base, Foreign: true, Reload: Reloaded(rec), TypeOrder: TypeOrder(rec),
+	}
 }
 
 // Reloaded returns the setting config.Reload of a job.
-func Reloaded(rec *metapb.JobRecord) string {
+func Reloaded(rec *metapb.JobRecord) string { return storedSetting(rec, config.Reload.Key) }
+
+// TypeOrder returns the setting config.TypeOrder of a job.
+func TypeOrder(rec *metapb.JobRecord) string { return storedSetting(rec, config.TypeOrder.Key) }
+
+func storedSetting(rec *metapb.JobRecord, key string) string {
 	for _, kv := range rec.Config {
-		if kv.Key == config.Reload.Key {
+		if kv.Key == key {
 			return kv.Value
 		}
 	}

@@ -170,6 +170,6 @@ func (k *Submissions) compare(
 		return nil, nil, err
 	}
 	return src, statecheck.Check(src.Metadata, g.Plan, statecheck.Options{
-		AllowNonRestored: r.AllowNonRestored, Graph: g, MapUIDs: r.MapUIDs, Reload: Reloaded(rec),
+		AllowNonRestored: r.AllowNonRestored, Graph: g, MapUIDs: r.MapUIDs, Reload: Reloaded(rec), TypeOrder: TypeOrder(rec),
 	}), nil
 }

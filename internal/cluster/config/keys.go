@@ -2,6 +2,7 @@ package config
 
 import (
 	"math"
+	"slices"
 	"time"
 )
 
@@ -127,6 +128,10 @@ var (
 	KeepRows = stringKey("execution.state-recovery.keep-rows", "", Job,
 		"The id that a source's failure has printed for a migration which may have changed rows without a trace in the log. "+
 			"The job then continues after that migration, and no other, without a reload. It applies to one start.")
+	TypeOrder = stringKey("execution.state-recovery.type-order", "", Job,
+		"For a snapshot of Weir 0.1: the types that the job's programs have given a keyed state, oldest program first, "+
+			"as UID/STATE:1-2-1. States are separated by commas. A start that needs it is refused, and lists the numbers of the types. "+
+			"It applies to one start.")
 	RefuseDrop = enumKey("execution.state-recovery.refuse-drop", []string{"false", "true"}, nil, Job,
 		"Whether a start or upgrade is refused if it would drop a stored field, state or operator. "+
 			"Otherwise it continues, and the old state is kept as a snapshot of yours. It applies to one start.")
@@ -401,7 +406,7 @@ const (
 // ForOneStart reports whether a setting is about the snapshot that a job starts from, so that the jobs
 // which continue that job do not inherit it.
 func ForOneStart(key string) bool {
-	return key == AcceptLoss.Key || key == Reload.Key || key == KeepRows.Key || key == OnCopy.Key || key == RefuseDrop.Key
+	return slices.Contains([]string{AcceptLoss.Key, Reload.Key, KeepRows.Key, TypeOrder.Key, OnCopy.Key, RefuseDrop.Key}, key)
 }
 
 // DefaultStallTimeout is the default of StallTimeout. Components also use it if they get no value.

@@ -180,7 +180,7 @@ func JobName(plan *metapb.Plan, typed map[string]string) string {
 func LocalSettings(environ []string) (map[string]string, error) {
 	l := Environ(environ)
 	maps.DeleteFunc(l.Values, func(key, _ string) bool {
-		return !IsStart(key) && !slices.Contains([]string{OnCopy.Key, Name.Key, WatermarkInterval.Key, TimersAtEnd.Key, DebloatTarget.Key}, key)
+		return !IsStart(key) && !slices.Contains([]string{OnCopy.Key, TypeOrder.Key, Name.Key, WatermarkInterval.Key, TimersAtEnd.Key, DebloatTarget.Key}, key)
 	})
 	typed, _, err := CheckTyped(l)
 	return typed, err

@@ -27,16 +27,21 @@ type Options struct {
 	Graph *job.Graph
 	// MapUIDs maps the former uids of operators in the snapshot to their uids in the program.
 	MapUIDs map[string]string
-	// Reload is as in restore.Options.
-	Reload string
+	// Reload and TypeOrder are as in restore.Options.
+	Reload, TypeOrder string
 }
 
 // Check compares the snapshot m with the plan of a program. The operators of m must have
 // the uids under which the program looks for them.
 func Check(m *metapb.CheckpointMetadata, plan *metapb.Plan, o Options) *Report {
 	r := &Report{Checkpoint: m.CheckpointId, JobName: m.JobName, Operators: []Operator{}, Warnings: []string{}}
-	whole := m
-	m, swept, err := restore.Reloaded(whole, plan, o.Reload)
+	var swept []string
+	whole, err := restore.Migrated(m, plan, o.TypeOrder)
+	if err == nil {
+		m, swept, err = restore.Reloaded(whole, plan, o.Reload)
+	} else {
+		r.hint(advice.Remedy("correct the setting, or leave it out: a start that needs it lists the types"))
+	}
 	if err != nil {
 		r.Reason = strings.TrimPrefix(err.Error(), restore.ErrIncompatible.Error()+": ")
 		return r
@@ -65,6 +70,7 @@ func Check(m *metapb.CheckpointMetadata, plan *metapb.Plan, o Options) *Report {
 			r.Operators = append(r.Operators, c.notInProgram())
 		}
 	}
+	r.adviseOrders(o.TypeOrder)
 	r.checkEnded(m, plan, stored)
 	r.checkTables(whole, plan, stored, o.Reload, swept, retyped)
 	slices.SortFunc(r.Operators, func(a, b Operator) int { return cmp.Compare(a.UID, b.UID) })
@@ -293,7 +299,7 @@ func (c *checker) inFlight() (nowhere, changed string) {
 				continue
 			}
 			// Without AllowNonRestored, restore.Plan refuses these.
-			if g := c.o.Graph; g != nil && c.o.AllowNonRestored &&
+			if g := c.o.Graph; g != nil && c.o.AllowNonRestored && len(in.RecordSchema) == 0 &&
 				g.VertexOf(int(in.From)) == g.VertexOf(slices.Index(c.plan.Operators, c.now)) {
 				nowhere = cmp.Or(nowhere,
 					fmt.Sprintf("the snapshot has records in flight to it from operator %q, "+

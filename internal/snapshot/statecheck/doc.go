@@ -15,10 +15,11 @@
 // start. So does a source that would send records to an operator whose event time has ended.
 //
 // The package does no I/O and starts no goroutine. Read report.go, then check.go; state.go
-// compares schemas, shape.go windows and joins, ended.go checks inputs that have ended, and
-// suggest.go finds the operators that can take unmapped state. waiting.go finds the results
-// of sinks that a start would drop, and drops.go the stored values. finding.go has the type in
-// which the rules of a start (jobmanager/lineage) report what they find.
+// compares schemas, typeorder.go asks for their order, shape.go compares windows and joins,
+// ended.go checks inputs that have ended, and suggest.go finds the operators that can take
+// unmapped state. waiting.go finds the results of sinks that a start would drop, and drops.go
+// the stored values. finding.go has the type in which the rules of a start (jobmanager/lineage)
+// report what they find.
 //
 // This package is not for import.
 package statecheck

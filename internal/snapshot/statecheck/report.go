@@ -54,6 +54,8 @@ type Report struct {
 	hints    []advice.Hint // for the other problems
 	drops    []string      // the part of Drops that Operators does not show
 	empty    [][2]string   // uid and name of each stored state without values
+
+	unordered []unordered // the states that need the order of their types
 }
 
 func (r *Report) warn(format string, args ...any) {

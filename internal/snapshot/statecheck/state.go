@@ -2,7 +2,6 @@ package statecheck
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,8 +10,6 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/coordinator/restore"
-	"github.com/weirstream/weir/internal/base/advice"
-	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 )
@@ -160,36 +157,6 @@ func (c *checker) writers(old *storedState, program codec.Schema) (all []codec.S
 		}
 	}
 	return all, nil
-}
-
-// checkOrder finds the conversions of a readable state that may not be exact, because the snapshot
-// is of version 0.1. It refuses them, or warns if AllowNonRestored accepts them.
-func (c *checker) checkOrder(old *storedState, s *State, program codec.Schema) {
-	for _, listed := range old.lists {
-		h, err := statebackend.HistoryOf(listed, old.id, nil)
-		if err != nil || !h.Guessed {
-			continue
-		}
-		fields, lost, err := h.Diverges(program)
-		if hash := job.PlanHash(c.plan); err == nil && len(fields) == 0 || bytes.Equal(hash[:], c.m.PlanSha256) {
-			continue
-		}
-		what := cmp.Or(strings.Join(fields, ", "), "some fields")
-		why := "the snapshot does not record the order in which earlier programs changed " + what
-		hint := "record the order: run the program that wrote the snapshot on this cluster, " +
-			"and start from a new snapshot of it"
-		switch {
-		case len(lost) == 0:
-			c.r.warn("operator %q, state %q: %s; it is assumed that none of them was rolled back", c.now.Uid, s.Name,
-				why)
-		case c.o.AllowNonRestored:
-			c.r.warn("operator %q, state %q: %s; -n accepts that values may differ there", c.now.Uid, s.Name, why)
-			c.r.drop("the exact values of %s in the state %q of operator %q", what, s.Name, c.now.Uid)
-		default:
-			s.Verdict, s.Detail = Incompatible, why
-			c.hint(advice.Remedy(hint), advice.AcceptValues())
-		}
-	}
 }
 
 // appendNew appends the values that all does not contain yet.

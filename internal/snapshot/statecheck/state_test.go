@@ -8,7 +8,6 @@ import (
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/base/advice/advicetest"
-	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/internal/snapshot/statecheck"
 	"github.com/weirstream/weir/proto/metapb"
 )
@@ -22,7 +21,7 @@ func keeping[V any](t *testing.T) *metapb.Plan {
 
 // TestOrderOfSchemas checks that the report describes the change from the program that wrote the
 // snapshot. If the result of a conversion is unknown because the snapshot is of
-// version 0.1, the conversion must be refused or cause a warning.
+// version 0.1, the start must be refused until the user states the order.
 func TestOrderOfSchemas(t *testing.T) {
 	var (
 		limit   = keeping[struct{ ID, Limit int8 }](t)
@@ -71,7 +70,7 @@ func TestOrderOfSchemas(t *testing.T) {
 		"a rollback reverses the rename":  {ordered, renamed, limit, "", ""},
 		"marked":                          {marked, dropped, limit, "", ""},
 		"unknown, and a field comes back": {unknown, dropped, limit, order, ""},
-		"unknown, and a name comes back":  {unknown, renamed, reused, "", order},
+		"unknown, and a name comes back":  {unknown, renamed, reused, order, ""},
 		"unknown, and irrelevant":         {unknown, added, added, "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -80,15 +79,46 @@ func TestOrderOfSchemas(t *testing.T) {
 			if c.problem == "" {
 				return
 			}
-			hints := strings.Join(statecheck.Check(m, c.now, statecheck.Options{}).Hints(), "\n")
-			flag := advicetest.Command(t, hints, advice.AcceptValues())
-			expect(t, statecheck.Check(m, c.now, statecheck.Options{AllowNonRestored: flag == "-n"}), "", c.problem)
-			hash := job.PlanHash(c.now) // the program that wrote a snapshot can always continue
-			m.PlanSha256 = hash[:]
-			if err := statecheck.Check(m, c.now, statecheck.Options{}).Err(); err != nil {
-				t.Error(err)
+			r := statecheck.Check(m, c.now, statecheck.Options{AllowNonRestored: true})
+			expect(t, r, c.problem, "")
+			hints, orders := strings.Join(r.Hints(), "\n"), []advice.TypeOrder{{UID: "spent", State: advicetest.Any, Types: []int{1, 2}}}
+			if c.now == limit {
+				orders[0].Types = []int{1, 2, 1}
+			}
+			replay := advicetest.Command(t, hints, advice.ReplayTypes(orders))
+			orders[0].Types = orders[0].Types[len(orders[0].Types)-1:]
+			for _, flag := range []string{replay, advicetest.Command(t, hints, advice.ReadAsLastProgram(orders))} {
+				stated := statecheck.Options{TypeOrder: strings.TrimPrefix(flag, advice.TypeOrderFlag)}
+				if err := statecheck.Check(m, c.now, stated).Err(); err != nil {
+					t.Errorf("%s: %v", flag, err)
+				}
 			}
 		})
+	}
+}
+
+// TestWrongTypeOrder checks that an order is refused unless it can be that of the snapshot.
+func TestWrongTypeOrder(t *testing.T) {
+	plan := keeping[struct{ ID int8 }](t)
+	state := "spent/" + plan.Operators[1].States[0].Name
+	m := snapshotOf(t, plan)
+	expect(t, statecheck.Check(m, plan, statecheck.Options{TypeOrder: state + ":1"}), "the snapshot records the order", "")
+	for _, sub := range m.Operators[1].Subtasks {
+		first := sub.Schemas[0]
+		sub.Schemas = append(sub.Schemas, &metapb.Schema{StateId: first.StateId, Ordinal: 1, Schema: first.Schema, Successor: new(uint32(1))})
+	}
+	for order, problem := range map[string]string{
+		state + ":1-2":               "",
+		state:                        "does not have the form",
+		state + ":1-":                "does not have the form",
+		state + ":0-2":               "the numbers 1 to 2",
+		state + ":3":                 "the numbers 1 to 2",
+		state + ":1-2-1":             "its last type is number 2",
+		state + ":2," + state + ":2": "twice",
+		"spent/other:1":              `no keyed state "other"`,
+		"other/total:1":              `of an operator "other"`,
+	} {
+		expect(t, statecheck.Check(m, plan, statecheck.Options{TypeOrder: order}), problem, "")
 	}
 }
 
