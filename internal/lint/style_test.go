@@ -112,6 +112,7 @@ func sleeps(f *ast.File) (found []ast.Node) {
 var misuse = map[string]string{
 	"integration/cluster/jobs/private/main.go":   "a program with mistakes, for tests",
 	"integration/cluster/jobs/trouble/main.go":   "a program with mistakes, for tests",
+	"integration/released/migration/main.go":     "a program with mistakes, for tests",
 	"integration/repair/backlog/main.go":         "a program with mistakes, for tests",
 	"integration/repair/bank/main.go":            "a program with mistakes, for tests",
 	"integration/robustness/jobs/visits/main.go": "a program with mistakes, for tests",
