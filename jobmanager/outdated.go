@@ -14,7 +14,7 @@ import (
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
-// A job whose program is too old for the cluster is outdated. Its JobMaster ends it at once and keeps
+// A job whose program is too old for the cluster is outdated. Its JobMaster ends it and keeps
 // its checkpoint (jobcore/outdated.go). The job then stays in the job history until another job
 // continues it or the user cancels it. No request can start such a program, but a stored upgrade or
 // a rollback may accept a job with one, which then ends in the same way.

@@ -26,7 +26,7 @@ execution.checkpointing.externalized-checkpoint-retention is DELETE_ON_CANCELLAT
 With -s, take a savepoint first; if it fails, the job continues. Results that sinks have not published yet
 are dropped: prefer weir stop.
 
-A job that waits for a rebuilt program, because its own is too old for the cluster, then no longer does.`,
+An outdated job, whose program is too old for the cluster, has ended already. A cancel lets it expire.`,
 		Args: cobra.ArbitraryArgs, ValidArgsFunction: c.completeJobs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("withSavepoint") {

@@ -118,7 +118,7 @@ func hintsWithNames(n *names) []advice.Hint {
 		advice.DeleteKey(n.job(), n.path(), n.uid(), n.any(), false),
 		advice.FollowJob(n.job()),
 		// rebuilt.go
-		advice.ContinueRebuilt(n.job(), false),
+		advice.ContinueRebuilt(n.typed(), false),
 		advice.ContinueRebuilt(n.job(), true),
 		advice.RecoverRebuilt(n.path(), n.plain(), "--start"),
 		advice.WithRebuilt().AddedTo([]string{"start", n.typed()}),

@@ -58,7 +58,7 @@ func (f *programFlags) target(cmd *cobra.Command, words []string) (target string
 // insertDashes normalizes the flags of a command line, and inserts "--" before the job program's
 // arguments if the user left it out, as Flink allows.
 //
-// For compatibility with earlier releases, weir's own flags may follow the program, as in `weir run
+// As the manual shows, weir's own flags may follow the program, as in `weir run
 // x -d`, but only if no other arguments follow. If a flag of weir after the program is followed by
 // other arguments, the line is ambiguous and insertDashes returns an error.
 func insertDashes(args []string) ([]string, error) {

@@ -16,7 +16,7 @@ import (
 // state, small sorted runs of keyed state, and small amounts of in-flight records. The Deploy
 // message, which starts subtasks on a worker, has one of three forms:
 //
-//	copied    each subtask has a copy of its state; for small state, or workers of Weir 0.1
+//	copied    each subtask has a copy of its state; for small state
 //	stored    subtasks have references into the _metadata, which the worker reads from the store
 //	embedded  the same references, and the _metadata once; if workers have no store
 //

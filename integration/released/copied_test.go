@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
+	"github.com/weirstream/weir/proto/weirpb"
 )
 
 // TestReleasedCopied starts a current cluster on a copy of each release's data at another path. The
@@ -54,6 +55,9 @@ func checkHeld(c *harness.Cluster, copied string) string {
 		c.T.Fatalf("want three jobs that have ended, one of them held: %v", c.Must("list", "-a"))
 	}
 	id := held[0].ID
+	if old := weirpb.MinorOf(held[0].WeirVersion) < weirpb.MinorOf(weirpb.OldestVersion); held[0].Outdated != old {
+		c.T.Errorf("a held job of %s is outdated: %t", held[0].WeirVersion, !old)
+	}
 	c.Must("cancel", id)
 	harness.CheckError(c.T, c.Run("upgrade", id, "--mode", "last-state", harness.Binary(c.T, everyState), "--", "--out",
 		filepath.Join(c.Dir, "refused")), 4, "is held", "weir start "+id)

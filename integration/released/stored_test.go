@@ -18,7 +18,11 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
+	"github.com/weirstream/weir/internal/base/exit"
 	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/savepoint"
 )
 
@@ -40,9 +44,10 @@ var store = flag.Bool("store", false, "write data of the release to released/tes
 var storedKinds = map[string]string{"embedded": "pebble", "storage": "heap"}
 
 // TestReleasedStored checks that a current JobManager can start on the data folder of each release.
-// The folder holds one running job and two that have ended. The test then restores everystate from
+// The folder holds one unfinished job and two that have ended. The test then restores everystate from
 // each stored savepoint and from each job's newest checkpoint, and checks that no state is lost. At
-// least one checkpoint must be unaligned and contain in-flight records.
+// least one checkpoint must be unaligned and contain in-flight records. At last a rebuilt program
+// continues the unfinished job, with the command that weir prints.
 func TestReleasedStored(t *testing.T) {
 	t.Parallel()
 	if *store {
@@ -62,19 +67,7 @@ func TestReleasedStored(t *testing.T) {
 			c := storedCluster(t, harness.Weir(t), kind, storedDir)
 			c.JobManagers[0].Start(t)
 			c.AwaitSlots(0)
-			jobs := map[string]bool{} // by name and state
-			for _, j := range c.List() {
-				jobs[j.Name+" "+j.State] = true
-				if !api.Terminal(j.State) {
-					c.AwaitJob(j.ID, "has proved its stored checkpoint whole", func(j *api.Job) bool {
-						return j.LastCheckpoint != nil && len(j.Vertices) > 0 && j.Integrity != nil && j.Integrity.ProvedAt != nil
-					})
-					c.Must("cancel", j.ID)
-				}
-			}
-			if len(jobs) != 3 || !jobs["everystate FINISHED"] || !jobs["everystate CANCELED"] {
-				t.Fatalf("jobs %v", jobs)
-			}
+			printed, hint := endUnfinished(c)
 			c.TaskManagers[0].Start(t)
 			c.AwaitSlots(2)
 			var inFlight uint64
@@ -94,8 +87,36 @@ func TestReleasedStored(t *testing.T) {
 			if len(snapshots) != 4 || inFlight == 0 {
 				t.Errorf("%d snapshots, %d records in flight: %q", len(snapshots), inFlight, snapshots)
 			}
+			// The job's own arguments slow it down, and name a folder that has results.
+			out := filepath.Join(c.Dir, "continued")
+			program := exit.Quote(harness.Binary(t, everyState), "--", "--out", out)
+			checkContinued(c, c.Follow(printed, hint, "PROGRAM", program).LastLine(), out)
 		})
 	}
+}
+
+// endUnfinished checks the jobs of a stored cluster, and waits until the unfinished one has ended. It
+// returns what weir prints about continuing that job, and the hint in it.
+func endUnfinished(c *harness.Cluster) (printed string, _ advice.Hint) {
+	c.T.Helper()
+	jobs := c.List() // newest first
+	if len(jobs) != 3 || jobs[1].State != api.StateCanceled || jobs[2].State != api.StateFinished || jobs[1].Outdated {
+		c.T.Fatal(c.Must("list"))
+	}
+	id := jobs[0].ID
+	if weirpb.MinorOf(jobs[0].WeirVersion) < weirpb.MinorOf(weirpb.OldestVersion) {
+		c.AwaitJob(id, "is outdated", func(j *api.Job) bool { return j.Outdated })
+		hint := advice.ContinueRebuilt(id, false)
+		advicetest.Command(c.T, c.Must("describe", id).Stdout, hint)
+		return c.Must("list").Stderr, hint
+	}
+	// The cluster would run the job's own program, which the archive lacks.
+	c.AwaitJob(id, "has proved its stored checkpoint whole", func(j *api.Job) bool {
+		return j.LastCheckpoint != nil && len(j.Vertices) > 0 && j.Integrity != nil && j.Integrity.ProvedAt != nil
+	})
+	c.Must("cancel", id)
+	return c.Run("upgrade", id, harness.Binary(c.T, everyState)).Stderr,
+		advice.UpgradeFromLastState(id, "to continue from its last state with the new program")
 }
 
 // storedArchives returns the archives of the stored clusters. Each release must have one.

@@ -69,7 +69,7 @@ func (r *Replay) of(g *job.Graph, v job.VertexID) *source {
 }
 
 // Acked records how many records a subtask had read at the barrier of a checkpoint. records is nil
-// if the job was built with an older release that does not report the number.
+// if the subtask has not reported the number.
 func (r *Replay) Acked(g *job.Graph, id stream.CheckpointID, s job.SubtaskID, records *uint64) {
 	if records == nil || r.of(g, s.Vertex) == nil {
 		return

@@ -126,8 +126,8 @@ func standbyJobOf(old *testJob, c *counting, settings map[string]string) *testJo
 
 func (j *testJob) preload(c *api.Checkpoint) {
 	j.w.t.Helper()
-	if warm, err := j.Preload(j.w.t.Context(), c.Path); err != nil || !warm {
-		j.w.t.Fatalf("preload: warm is %v, error %v", warm, err)
+	if err := j.Preload(j.w.t.Context(), c.Path); err != nil {
+		j.w.t.Fatalf("preload: %v", err)
 	}
 	if f := j.view().Follows; f.Checkpoint != c.ID || f.Switched {
 		j.w.t.Fatalf("after the preloading of checkpoint %d, follows is %+v", c.ID, f)
@@ -221,7 +221,7 @@ func TestStandbyUnderFaults(t *testing.T) {
 			next.preload(old.nextCheckpoint())
 			next.setDropCommands(true)
 			failed, path := make(chan error), old.nextCheckpoint().Path
-			go func() { _, err := next.Preload(ctx, path); failed <- err }()
+			go func() { failed <- next.Preload(ctx, path) }()
 			synctest.Wait()
 			fault()
 			if err := <-failed; err == nil || !strings.Contains(err.Error(), want) {
@@ -229,7 +229,7 @@ func TestStandbyUnderFaults(t *testing.T) {
 			}
 			next.setDropCommands(false)
 		}
-		if _, err := next.Preload(ctx, w.dir+"/missing"); err == nil {
+		if err := next.Preload(ctx, w.dir+"/missing"); err == nil {
 			t.Error("a checkpoint that does not exist was preloaded")
 		}
 		next.preload(old.nextCheckpoint())
@@ -268,7 +268,7 @@ func TestPromotion(t *testing.T) {
 			if err := next.Promote(ctx, earlier.Path, next.Accepted()); !errors.Is(err, jobcore.ErrNoStandby) {
 				t.Errorf("promote with another checkpoint: %v", err)
 			}
-			if _, err := next.Preload(ctx, path); !errors.Is(err, jobcore.ErrNoStandby) {
+			if err := next.Preload(ctx, path); !errors.Is(err, jobcore.ErrNoStandby) {
 				t.Errorf("preload after the promotion: %v", err)
 			}
 			program.exact(w)

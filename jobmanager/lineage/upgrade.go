@@ -466,7 +466,7 @@ func (s step) rollback() Action {
 		return s.fail("")
 	case err != nil:
 		return s.notRestarted(err)
-	case s.OldOutdated: // the job of the rollback ends at once, and keeps the state as an outdated job
+	case s.OldOutdated: // the job of the rollback ends immediately, and keeps the state as an outdated job
 		a := s.fail(fmt.Sprintf("job %q does not run, because its old program is too old for the cluster; job %s keeps its state",
 			s.Old.Record.Name, RestartID(s.u)))
 		a.Upgrade.Code = NotStarted

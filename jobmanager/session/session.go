@@ -105,7 +105,7 @@ func (t *TaskManager) Refused() uint64 { return t.refusedCommands.Load() }
 func (t *TaskManager) RefusedRequests() uint64 { return t.refusedRequests.Load() }
 
 // Process returns the resource usage of the TaskManager and its workers, which may be a few seconds
-// old. It returns nil until a heartbeat has carried these metrics; older releases never send them.
+// old. It returns nil until a heartbeat has carried these metrics.
 func (t *TaskManager) Process() *weirpb.Process { return t.process.Load() }
 
 // Refuse counts a message from the TaskManager that was refused as invalid.

@@ -37,7 +37,7 @@ func (t *TaskManager) All() *weirpb.Process {
 
 // Worker is a worker with the subtasks that it runs.
 type Worker struct {
-	Process *weirpb.Process // nil before the first report, and if the program was built with an older release
+	Process *weirpb.Process // nil before the first report
 	Job
 }
 

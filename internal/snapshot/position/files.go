@@ -80,8 +80,8 @@ type Listed struct {
 }
 
 // EncodeListed encodes the listed patterns as an element of an enumerator's state. It uses the
-// layout of FoundNamesFormat, which earlier releases ignore without Watch, so an upgrade can be
-// rolled back. Each pattern is stored as three paths without prefix compression. They begin with a
+// layout of FoundNamesFormat.
+// Each pattern is stored as three paths without prefix compression. They begin with a
 // zero byte, which no real path does:
 //
 //	0, then Pattern
