@@ -20,7 +20,6 @@ import (
 	"github.com/weirstream/weir/integration/harness"
 	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/base/advice/advicetest"
-	"github.com/weirstream/weir/internal/base/exit"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/savepoint"
@@ -89,8 +88,8 @@ func TestReleasedStored(t *testing.T) {
 			}
 			// The job's own arguments slow it down, and name a folder that has results.
 			out := filepath.Join(c.Dir, "continued")
-			program := exit.Quote(harness.Binary(t, everyState), "--", "--out", out)
-			checkContinued(c, c.Follow(printed, hint, "PROGRAM", program).LastLine(), out)
+			next := c.Follow(printed, hint, "PROGRAM", harness.Binary(t, everyState), "last-state", "last-state -- --out "+out)
+			checkContinued(c, next.LastLine(), out)
 		})
 	}
 }

@@ -95,7 +95,7 @@ func documentation() string {
 			"unless the leader waits; and `error` unless the store hangs.", linesOf(storeWaitRows))
 	table(&b, "Other standstills",
 		"Of the leader. Labels: those of the job, `kind` (starting-worker, silent-worker, deploying, initializing, canceling, "+
-			"busy, output or ack), `host`, `taskmanager`, and `operator` for a subtask.", linesOf(stallRows))
+			"output or ack), `host`, `taskmanager`, and `operator` for a subtask.", linesOf(stallRows))
 	table(&b, "Standby copies",
 		"Of the leader, only for jobs with `state.standby-copies=1`. Labels: those of the job. The last metric also has `host`, "+
 			"and `reason`: no-host, no-disk, no-free-slot, building or behind.",

@@ -501,6 +501,7 @@ export interface Job {
   needs?: string[];
   notices?: Event[];
   "operation-waits"?: OperationWait[];
+  outdated?: boolean;
   parallelism: number;
   params?: string[];
   "poison-record"?: PoisonRecord;
@@ -998,7 +999,6 @@ export interface StartCheck {
 
 export interface StartRequest {
   args?: (string | null)[] | null;
-  follow?: boolean | null;
   id?: string | null;
   recovery?: RecoveryRequest;
   restore?: Restore;
