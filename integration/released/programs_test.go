@@ -15,7 +15,7 @@ import (
 	"github.com/weirstream/weir/internal/base/buildflags"
 )
 
-// quote matches a block of Go on a page, and the comment above it that names the file it comes from.
+// quote matches the Go code that a page shows, and the comment above it that names its file.
 var quote = regexp.MustCompile("(?s)(?:<!-- ([a-z/_]+\\.go) -->\n)?```go\n(.*?)```")
 
 // readmeTest runs the job of README.md.
