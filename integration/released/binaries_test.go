@@ -36,9 +36,6 @@ const (
 	first05         = "0a70ce3"
 )
 
-// release is the commit whose data the flag -store writes.
-var release = new(Newest())
-
 // since returns the full ids of the release first and of all later ones.
 func since(first string) []string {
 	all := Commits()

@@ -51,7 +51,7 @@ func TestReleasedStored(t *testing.T) {
 	t.Parallel()
 	if *store {
 		for kind := range storedKinds {
-			t.Run(kind, func(t *testing.T) { writeStored(t, filepath.Join("testdata", (*release)[:7]+"-"+kind), kind) })
+			t.Run(kind, func(t *testing.T) { writeStored(t, filepath.Join("testdata", Newest()[:7]+"-"+kind), kind) })
 		}
 		// The new snapshots cannot be checked yet: their processing-time timers are due in a
 		// minute.
@@ -244,7 +244,7 @@ func startStored(t *testing.T, dir, kind string) *harness.Cluster {
 		t.Fatalf("%s already exists, and the data of a release must not be overwritten", dir)
 	}
 	lockStoredDir(t)
-	c := storedCluster(t, releasedBinary(t, *release, "./cmd/weir"), kind, storedDir)
+	c := storedCluster(t, releasedBinary(t, Newest(), "./cmd/weir"), kind, storedDir)
 	c.JobManagers[0].Start(t)
 	c.TaskManagers[0].Start(t)
 	c.AwaitSlots(2)
@@ -255,7 +255,7 @@ func startStored(t *testing.T, dir, kind string) *harness.Cluster {
 func writeStored(t *testing.T, dir, kind string) {
 	t.Helper()
 	c := startStored(t, dir, kind)
-	program := releasedBinary(t, *release, everyState)
+	program := releasedBinary(t, Newest(), everyState)
 	out := filepath.Join(storedDir, "results")
 	c.Must("run", program, "--", "--out", out)
 	checkResults(t, out)
