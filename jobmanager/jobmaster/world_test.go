@@ -291,7 +291,9 @@ func (j *testJob) startWorker(tm string, s *weirpb.StartWorker) *agent {
 	master, name := j.Master, fmt.Sprint("w", s.WorkerId)
 	ctx, kill := context.WithCancel(context.Background())
 	a := &agent{
-		accepted: &weirpb.WorkerAccepted{Start: s, DataDir: filepath.Join(j.w.dir, name), MemoryBytes: 64 << 20},
+		accepted: &weirpb.WorkerAccepted{
+			Start: s, DataDir: filepath.Join(j.w.dir, name), CacheDir: filepath.Join(j.w.dir, name, "cache", "own"), MemoryBytes: 64 << 20,
+		},
 		send:     func(m *weirpb.FromTaskManager) { master.HandleMessage(taskManager(tm), m) },
 		commands: make(chan *weirpb.ToWorker, 1000), kill: kill,
 	}

@@ -56,7 +56,7 @@ func (a *agent) Attach(s grpc.BidiStreamingServer[weirpb.FromWorker, weirpb.ToWo
 		return status.Error(codes.FailedPrecondition, a.refuse)
 	}
 	if err := s.Send(&weirpb.ToWorker{Message: &weirpb.ToWorker_Accepted{Accepted: &weirpb.WorkerAccepted{
-		DataDir: a.dir, MemoryBytes: 64 << 20,
+		DataDir: a.dir, CacheDir: a.dir + "/cache/own", MemoryBytes: 64 << 20,
 		Start: &weirpb.StartWorker{JobId: string(jobID), JobName: "orders", Plan: a.plan, Config: []*metapb.Setting{
 			{Key: "state.backend.type", Value: "heap"},
 		}},

@@ -191,9 +191,6 @@ func (r *Replica) choose(ctx context.Context, l *Lineage) error {
 		if err != nil {
 			return err
 		}
-		if c.meta != nil {
-			l.until = max(l.until, c.meta.TriggeredAtMs+c.meta.DurationMs)
-		}
 		if c.problem != nil {
 			l.passOver(c.path, c.problem.Error())
 			continue
@@ -370,7 +367,6 @@ func (l *Lineage) use(c candidate, program string) {
 	l.Snapshot, l.SnapshotJob, l.Checkpoint = c.path, c.job, c.checkpoint
 	l.TakenAt, l.Program, l.by = time.UnixMilli(c.meta.TriggeredAtMs).UTC(), program, c.by
 	l.PassedOver = slices.DeleteFunc(l.PassedOver, func(p PassedOver) bool { return p.Snapshot == c.path })
-	l.until = max(l.until, newest.GetEndedAtMs())
 	if notice := statecheck.SlotNotice(c.meta, nil, ""); notice.Text != "" {
 		l.Notes = append(l.Notes, notice.String())
 	}

@@ -117,9 +117,6 @@ func TestLinkedCheckpointFolder(t *testing.T) {
 	if l := all[0]; l.Problem != "" || l.Checkpoint != s.next || !hasNote(l, "symbolic link") {
 		t.Errorf("%+v", l)
 	}
-	if w := all[0].Warning(); !strings.HasSuffix(w, "from 1970-01-01 00:00:03 UTC on, at the first site") {
-		t.Errorf("an empty span of time: %s", w)
-	}
 }
 
 // TestIncludedSavepoint checks that a savepoint of the recovering cluster takes its place among the

@@ -47,11 +47,10 @@ type Lineage struct {
 	Notes      []string     `json:"notes,omitempty"`
 	PassedOver []PassedOver `json:"passed-over,omitempty"` // the first of the snapshots that can't be used
 
-	root  string       // of the replica
-	jobs  []*jobFolder // newest first
-	by    *jobFolder   // the job whose program continues from Snapshot
-	until int64        // time of the lineage's last activity that the replica shows, in ms
-	last  *snapshot    // the newest readable snapshot of the newest job, whole or not; may be nil
+	root string       // of the replica
+	jobs []*jobFolder // newest first
+	by   *jobFolder   // the job whose program continues from Snapshot
+	last *snapshot    // the newest readable snapshot of the newest job, whole or not; may be nil
 
 	absorbed bool // savepoints of jobs that no manifest mentions are taken for the lineage's
 }

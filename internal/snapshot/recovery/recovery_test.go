@@ -272,8 +272,8 @@ func TestLaggingReplica(t *testing.T) {
 				t.Errorf("seed %d: lineage %+v", seed, l)
 			}
 			got = ok(filepath.Rel(replica, l.Snapshot))
-			if w := l.Warning(); !strings.HasPrefix(w, `sink "out" publishes again`) || !strings.Contains(w, formatTime(l.TakenAt.UnixMilli())) {
-				t.Errorf("seed %d: warning %s", seed, w)
+			if !slices.Equal(l.Sinks, []string{"out"}) {
+				t.Errorf("seed %d: the sinks %q repeat results", seed, l.Sinks)
 			}
 			if l.SnapshotJob != l.Job {
 				outcomes["earlier job"]++

@@ -92,7 +92,7 @@ func TestRefusedFolders(t *testing.T) {
 		{change("bank.due.jsonl", `"1970-01-01T00:00:00.005Z"`, "5"), Options{}, `column "time": 5 is not a time`},
 		{remove("none"), Options{Base: bank(t)}, "is not the snapshot that was exported"},
 		{remove("none"), Options{Selection: Selection{States: []string{"acount"}}}, `there is no state "acount"`},
-		{change(manifestFile, `"version": 1`, `"version": 3`), Options{}, "has version 3"},
+		{change(manifestFile, `"version": 2`, `"version": 3`), Options{}, "has version 3"},
 		{change(manifestFile, `"due"`, `"other"`), Options{}, `lists no file for state "due"`},
 		{change("bank.due.jsonl", ".005Z", ".005+02"), Options{}, `row 1, column "time": the time has a zone`},
 		{change("bank.due.jsonl", ".005Z", ".0051Z"), Options{}, "date_trunc('millisecond'"},
