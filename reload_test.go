@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/weirtest"
 )
 
@@ -49,7 +50,7 @@ func (p stepper) Process(_ *weir.Ctx[uint64], c rowChange, out *weir.Collector[s
 // job loses a TaskManager, is rescaled, or is stopped while it deletes the rows that have vanished.
 func TestReload(t *testing.T) {
 	const keys = 4000
-	for seed := range uint64(4) {
+	for seed := range testsize.Seeds(uint64(4)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			random, probes, last := rand.New(rand.NewPCG(seed, 1)), weirtest.NewFeed[uint64](t), map[uint64]step{}
 			var saved *weirtest.Savepoint

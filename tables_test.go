@@ -15,6 +15,7 @@ import (
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/generator"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/weirtest"
@@ -241,6 +242,7 @@ func TestNewJoinNeedsWholeTable(t *testing.T) {
 
 // TestWithOldRows: a sum of the new rows minus the old ones is that of the table, across restores and rescales.
 func TestWithOldRows(t *testing.T) {
+	testsize.Large(t)
 	changes, table := randomChanges(3, 200, 10)
 	h := weirtest.Pipeline(t, func(in *weir.Stream[rowChange]) *weir.Stream[rowChange] {
 		return weir.WithOldRows("old", in.KeyBy(func(c rowChange) uint64 { return c.Key }).Reduce("last", func(_, b rowChange) rowChange { return b }))

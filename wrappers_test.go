@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/file"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/weirtest"
@@ -85,6 +86,7 @@ func runWrapped(t *testing.T, build func(*weir.Env) error, parallelism int, opaq
 
 // TestWrappedFiles: no record is late, although the files are not in the order of their times.
 func TestWrappedFiles(t *testing.T) {
+	testsize.Large(t)
 	const files, lines = 10, 400
 	for _, padding := range []int{0, 3000} { // small files are assigned in groups
 		dir := t.TempDir()

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/internal/base/buildflags"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 )
 
 // textSymbol matches the lines of `go tool nm` that define a function.
@@ -18,6 +19,7 @@ var textSymbol = regexp.MustCompile(`(?m)^ *[0-9a-f]+ T (.+)$`)
 // TestCompiledFunctions bounds the work of a rebuild after an edit. Nearly all functions in the
 // package of a job are instances of Weir's generic code.
 func TestCompiledFunctions(t *testing.T) {
+	testsize.Large(t)
 	for _, job := range []struct {
 		name, program string
 		limit         int

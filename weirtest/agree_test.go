@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -147,7 +148,7 @@ func TestKeyedAgreesWithPipeline(t *testing.T) {
 		opts    []HarnessOption
 		overdue bool
 	}{"timers are not held": {[]HarnessOption{eager}, true}, "no timer is overdue": {}} {
-		for seed := range uint64(100) {
+		for seed := range testsize.Seeds(uint64(100)) {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
 				keyed := playRandomly(Keyed(t, newWitness, timerKey, c.opts...), seed, c.overdue)
 				if d := cmp.Diff(playRandomly(witnessInPipeline(t), seed, c.overdue), keyed); d != "" {

@@ -24,6 +24,7 @@ import (
 	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 )
 
 var hintSeeds = flag.Int("hint-seeds", 40, "number of seeds of TestOddNamesInHints")
@@ -294,7 +295,7 @@ func TestOddNamesInHints(t *testing.T) {
 		}
 	}
 	failed := map[int]bool{}
-	for seed := range uint64(*hintSeeds) {
+	for seed := range testsize.Seeds(uint64(*hintSeeds)) {
 		odd := &names{rand: rand.New(rand.NewPCG(seed, 0))}
 		hints := hintsWithNames(odd)
 		var pairs []string

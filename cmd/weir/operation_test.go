@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -91,6 +92,7 @@ func TestDetachFromOperation(t *testing.T) {
 
 // TestRunRestores checks that `weir run -s` submits the snapshot path and the restore options.
 func TestRunRestores(t *testing.T) {
+	testsize.Large(t)
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -170,6 +172,7 @@ func TestSavepointSettingIsRefused(t *testing.T) {
 
 // TestFlagsApplyToPathOfProgram runs a program that has a path and lets unclaimed state be dropped.
 func TestFlagsApplyToPathOfProgram(t *testing.T) {
+	testsize.Large(t)
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

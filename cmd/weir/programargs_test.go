@@ -13,6 +13,7 @@ import (
 	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/base/advice/advicetest"
 	"github.com/weirstream/weir/internal/cluster/jobbinary"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -55,6 +56,7 @@ func TestInsertDashes(t *testing.T) {
 
 // TestProgramArguments checks that a job program receives its arguments unchanged.
 func TestProgramArguments(t *testing.T) {
+	testsize.Large(t)
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

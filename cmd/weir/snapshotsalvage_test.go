@@ -14,6 +14,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/base/advice/advicetest"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/savepoint"
 )
 
@@ -47,6 +48,7 @@ func rottenSavepoint(t *testing.T) (whole, rotten string) {
 // TestSkipDamaged follows the hints of an export and an edit of a damaged savepoint. What the results
 // have, and the keys that the last hint shows, must together be the state of the undamaged one.
 func TestSkipDamaged(t *testing.T) {
+	testsize.Large(t)
 	whole, rotten := rottenSavepoint(t)
 	dir := t.TempDir()
 	run := func(exit int, line string) commandResult {

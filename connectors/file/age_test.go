@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
@@ -96,6 +97,7 @@ func (s *oldSource) checkpoint() (int, time.Duration) {
 
 // TestManyKnownFiles takes synthetic listings through checkpoints and restores. With -v it prints their costs.
 func TestManyKnownFiles(t *testing.T) {
+	testsize.Large(t)
 	s := &oldSource{t: t}
 	var err error
 	s.store, err = objstore.Parse(t.TempDir())

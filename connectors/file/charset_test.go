@@ -14,6 +14,7 @@ import (
 	"golang.org/x/text/encoding/unicode/utf32"
 
 	"github.com/weirstream/weir/connectors/format"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -50,6 +51,7 @@ func numbered(n int) (lines []string) {
 // TestLinesInAnyCharset: the lines are the same in all charsets, with ranges, compression and
 // restores.
 func TestLinesInAnyCharset(t *testing.T) {
+	testsize.Large(t)
 	want := numbered(200)
 	text := strings.Join(want, "\n")
 	files := writings(t, text)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -244,6 +245,7 @@ func TestHeldByContinuingSubtask(t *testing.T) {
 // TestMuchIsHeld: results that exceed a batch, or the limit for held results, are written early, to
 // files of the requested size.
 func TestMuchIsHeld(t *testing.T) {
+	testsize.Large(t)
 	dir, owned := t.TempDir(), checkpoints{objstore.NewMemory(t.Name())}
 	a, err := openSink(t, holding(dir, RollInterval(time.Hour), RollSize(3<<20)), owned, testJob, 1, 1, nil)
 	if err != nil {

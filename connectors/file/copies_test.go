@@ -21,6 +21,7 @@ import (
 	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/base/advice/advicetest"
 	"github.com/weirstream/weir/internal/snapshot/position"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/stream"
@@ -341,7 +342,7 @@ func TestThereAndBack(t *testing.T) {
 		store := objstore.NewMemory(bucket)
 		objstore.Register(bucket[:2], func(string) (objstore.Store, error) { return store, nil })
 	}
-	ThereAndBack(t, *copySeeds, buckets)
+	ThereAndBack(t, testsize.Seeds(*copySeeds), buckets)
 }
 
 // TestCopiesWithKeyedState repeats tests of copies with all known files in the keyed state.

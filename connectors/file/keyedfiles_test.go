@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -135,7 +136,7 @@ func contents(m *memory) (all []string) {
 // TestKeyedStateAgainstOracle: with keyed state, Watch finds and knows the same files as without
 // it.
 func TestKeyedStateAgainstOracle(t *testing.T) {
-	for seed := range *keyedSeeds {
+	for seed := range testsize.Seeds(*keyedSeeds) {
 		limitWorkingSet(t, int(seed%5))
 		limitSteps(t, 1+int(seed%7), maxUnread)
 		compareWithOracle(t, seed)
@@ -230,6 +231,7 @@ func numberedFiles(from, to int) func(func(watchedFile) bool) {
 // TestCheckpointFollowsChanges: old files cost a listing and a snapshot no access to the keyed
 // state, whether they are present, missing or forgotten.
 func TestCheckpointFollowsChanges(t *testing.T) {
+	testsize.Large(t)
 	const n = maxForgotten
 	store := newMapKeyedState(nil)
 	m := memoryWithKeyedState(store)

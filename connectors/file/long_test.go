@@ -12,6 +12,7 @@ import (
 	"golang.org/x/text/encoding/japanese"
 
 	"github.com/weirstream/weir/connectors/format"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -65,6 +66,7 @@ func sumOf(all []int) (n int) {
 // TestRowLimit: a row beyond the limit is refused with its place, and is read if the worker has four
 // times its length.
 func TestRowLimit(t *testing.T) {
+	testsize.Large(t)
 	const length = minRowLimit + 100
 	text := []byte("\"a\"\n\"x\"\n\"" + strings.Repeat("y", length-2) + "\"\n\"z\"\n")
 	dir := t.TempDir()
@@ -90,6 +92,7 @@ func TestRowLimit(t *testing.T) {
 // TestRefusedInConstantMemory: what is allocated for a row that is refused does not depend on its
 // length or on the limit.
 func TestRefusedInConstantMemory(t *testing.T) {
+	testsize.Large(t)
 	const size, enough = 128 << 20, 96 << 20
 	dir, row := t.TempDir(), "1,"+strings.Repeat("0", 1021)+"\n"
 	rows, line := pack(t, Zstd, bytes.Repeat([]byte(row), 1024)), pack(t, Zstd, bytes.Repeat([]byte("x"), 1<<20))

@@ -19,6 +19,7 @@ import (
 	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/base/advice/advicetest"
 	"github.com/weirstream/weir/internal/snapshot/position"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -275,7 +276,7 @@ func CorrectDivided(t *testing.T, local, path string, seeds uint64) map[string]i
 func TestDividedFileIsCorrected(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "day")
 	if testing.Short() { // too few seeds for each outcome
-		CorrectDivided(t, path, path, *dividedSeeds/10)
+		CorrectDivided(t, path, path, testsize.Seeds(*dividedSeeds))
 		return
 	}
 	outcomes := CorrectDivided(t, path, path, *dividedSeeds)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/file"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/weirtest"
@@ -279,6 +280,7 @@ func TestHeldOverUpgrade(t *testing.T) {
 
 // TestParquetRollSize: files of large rows have about RollSize, also if the rows were held back.
 func TestParquetRollSize(t *testing.T) {
+	testsize.Large(t)
 	const size, rows = 2 << 20, 1000
 	for _, interval := range []time.Duration{0, time.Hour} {
 		dir, rnd := t.TempDir(), rand.NewChaCha8([32]byte{})

@@ -22,6 +22,7 @@ import (
 	"github.com/parquet-go/parquet-go/encoding"
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -244,6 +245,7 @@ func randomColumns(t *testing.T, seed uint64) error {
 
 // TestColumnsAsValues: flat columns have the values and errors that assemblers return.
 func TestColumnsAsValues(t *testing.T) {
+	testsize.Large(t)
 	const seeds = 150
 	refused := 0
 	for seed := range uint64(seeds) {

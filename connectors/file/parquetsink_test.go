@@ -19,6 +19,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/parquet-go/parquet-go"
 
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -330,6 +331,7 @@ func liveBytes() int64 {
 
 // TestParquetMemory: the row groups of all folders together have a limit in bytes.
 func TestParquetMemory(t *testing.T) {
+	testsize.Large(t)
 	for _, folders := range []int64{1, 200} {
 		dir, rnd, before := t.TempDir(), rand.NewChaCha8([32]byte{}), liveBytes()
 		w := oneWriter(t, ParquetSink[sale](dir).In(func(s sale) string { return fmt.Sprint("n=", s.ID%folders) }))

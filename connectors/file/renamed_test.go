@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -322,7 +323,7 @@ func TestReplacedBeforeRead(t *testing.T) {
 // is restored and rescaled. With renames alone, each record must be read once. With the other steps, a
 // warning must name a file that had each record that is lost or repeated.
 func TestRotationAgainstOracle(t *testing.T) {
-	for seed := range *rotationSeeds {
+	for seed := range testsize.Seeds(*rotationSeeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			limitWorkingSet(t, []int{0, 2, 256}[seed%3])
 			limitSteps(t, 1+int(seed%5)*20, maxUnread)

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
@@ -176,7 +177,7 @@ func finished(t testing.TB, dir string) (lines, hidden []string) {
 // crashes, writes of lost attempts and changes of the parallelism, the finished files contain the
 // records of completed checkpoints, each once.
 func TestExactlyOnce(t *testing.T) {
-	for seed := range uint64(16) {
+	for seed := range testsize.Seeds(uint64(16)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { exactlyOnce(t, rand.New(rand.NewPCG(seed, 11))) })
 	}
 }

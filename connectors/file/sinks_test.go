@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/weirstream/weir/connectors/format"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
@@ -237,6 +238,7 @@ func visibleNames(t testing.TB, dir string) (names []string) {
 
 // TestManyFolders: a subtask has a limited number of open files.
 func TestManyFolders(t *testing.T) {
+	testsize.Large(t)
 	dir := t.TempDir()
 	w := oneWriter(t, LineSink(dir).In(func(line string) string { return "n=" + line })).(*writer[string])
 	for n := range 2 * maxOutputs {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -204,7 +205,7 @@ func write(t testing.TB, path string, content []byte) {
 // TestEachLineOnce (I22): for any contents, split size, parallelism and restores, the lines before
 // the last cut are those of the files, each once.
 func TestEachLineOnce(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range testsize.Seeds(uint64(40)) {
 		rnd := rand.New(rand.NewPCG(seed, 3))
 		dir := t.TempDir()
 		var want []string

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/weirstream/weir/connectors/format"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -24,6 +25,7 @@ type bill struct {
 
 // TestTablesAsPeopleSaveThem: differently written files with the same table give the same rows.
 func TestTablesAsPeopleSaveThem(t *testing.T) {
+	testsize.Large(t)
 	const clean = "id,shop,price,paid,at\n1,north,12.5,true,2024-01-31T10:20:30Z\n2,\"south, \"\"x\"\"\",-1234.5,false,2024-02-01T00:00:00Z\n"
 	want := []bill{
 		{1, "north", 12.5, true, time.Date(2024, 1, 31, 10, 20, 30, 0, time.UTC)},

@@ -16,6 +16,7 @@ import (
 
 	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/connector"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
@@ -82,7 +83,7 @@ func TestSurplus(t *testing.T) {
 		},
 		func(dir string) *SinkOf[string] { return holding(dir, RollInterval(time.Hour)) },
 	}
-	for seed := range 45 {
+	for seed := range testsize.Seeds(45) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := &sitesModel{
 				sinkLineage: newSinkLineage(t, t.TempDir(), sinks[seed%len(sinks)]), rnd: rand.New(rand.NewPCG(uint64(seed), 87)),
@@ -394,6 +395,7 @@ func TestCompleteSince(t *testing.T) {
 
 // TestSurplusIsBounded names the files of more jobs than one warning has room for.
 func TestSurplusIsBounded(t *testing.T) {
+	testsize.Large(t)
 	l := newSinkLineage(t, t.TempDir(), plainSink)
 	l.publish("kept")
 	folder := l.image(l.dir)

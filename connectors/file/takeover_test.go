@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/stream"
@@ -146,7 +147,7 @@ func TestSinkOnCopies(t *testing.T) {
 		func(dir string) *SinkOf[string] { return LineSink(dir, RollInterval(time.Hour)).In(first) },
 		func(dir string) *SinkOf[string] { return holding(dir, RollInterval(time.Hour)) },
 	}
-	for seed := range 40 {
+	for seed := range testsize.Seeds(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := &copyModel{sinkLineage: newSinkLineage(t, t.TempDir(), sinks[seed%len(sinks)]), rnd: rand.New(rand.NewPCG(uint64(seed), 64))}
 			for round := range 3 {

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/stream"
 )
 
@@ -265,7 +266,7 @@ func TestRedeliveries(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			total := 0
-			for seed := range uint64(60) {
+			for seed := range testsize.Seeds(uint64(60)) {
 				doubled, warned := simulate(t, seed, c.scenario)
 				if doubled > 0 && !warned || !c.beyond && (doubled > 0 || warned) {
 					t.Fatalf("seed %d: %d messages were processed twice, warned: %v", seed, doubled, warned)

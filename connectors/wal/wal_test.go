@@ -17,6 +17,7 @@ import (
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/wal"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/savepoint"
@@ -280,6 +281,7 @@ func job(n int, to *table) func(env *weir.Env) error {
 
 // TestJob runs on a cluster that loses a TaskManager, with a target that sometimes fails.
 func TestJob(t *testing.T) {
+	testsize.Large(t)
 	to := newTable()
 	failures := 0
 	to.fail = func(b wal.Batch) error {

@@ -13,6 +13,8 @@ import (
 	"github.com/weirstream/weir/window"
 )
 
+var backfillYears = 10
+
 // TestBackfill checks that few windows are open at a time while ten years of daily files are read,
 // whose names are in no order, also after a restart.
 func TestBackfill(t *testing.T) {
@@ -20,8 +22,8 @@ func TestBackfill(t *testing.T) {
 	for format := range byStatefulProcess {
 		synctest.Test(t, func(t *testing.T) {
 			days := 365
-			if format == byMap && !testing.Short() {
-				days *= 10
+			if format == byMap {
+				days *= backfillYears
 			}
 			in := &input{kind: listedFiles, dir: t.TempDir(), format: format}
 			var all []rec

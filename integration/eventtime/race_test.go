@@ -3,4 +3,4 @@
 package eventtime
 
 // The race detector makes a seed ten times as long, and all seeds also run without it.
-func init() { *seeds = 15 }
+func init() { *seeds, backfillYears = 15, 1 }

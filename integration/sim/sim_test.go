@@ -8,6 +8,8 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+
+	"github.com/weirstream/weir/internal/testutil/testsize"
 )
 
 var (
@@ -18,10 +20,7 @@ var (
 // TestSeeds runs many seeds. Each must keep all invariants, and a sample must give the same trace
 // when run again.
 func TestSeeds(t *testing.T) {
-	n := *seeds
-	if testing.Short() {
-		n = min(n, 500)
-	}
+	n := testsize.Seeds(*seeds)
 	sum := Play(*first, n)
 	t.Log(sum)
 	for _, r := range sum.Failed {
@@ -134,6 +133,7 @@ func TestCases(t *testing.T) {
 // the first seeds. A change of the cores changes the timing of a case, so a mutant that needs a rare
 // order of faults also gets its case with other seeds.
 func TestMutantsAreFound(t *testing.T) {
+	testsize.Large(t)
 	const maxSeeds = 3000
 	known := cases(t)
 	rare := map[Mutant]string{

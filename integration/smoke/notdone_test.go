@@ -9,11 +9,13 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 )
 
 // TestNotDone checks that `weir upgrade` says when -s or --mode stateless has no effect, and types
 // the commands that it prints.
 func TestNotDone(t *testing.T) {
+	testsize.Large(t)
 	t.Parallel()
 	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 2})
 	program, args := harness.Trouble(t), []string{"--", "--n=30000000", "--rate=100", "--output="}

@@ -11,12 +11,14 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 )
 
 // TestUpgradeInstall checks that `weir upgrade --install` starts, rescales, replaces or resumes a
 // job as needed, even after the job was upgraded, stopped or cancelled by hand. Across all these
 // steps, the job must write each number exactly once.
 func TestUpgradeInstall(t *testing.T) {
+	testsize.Large(t)
 	t.Parallel()
 	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 2})
 	output, program := filepath.Join(c.Dir, "output"), harness.Trouble(t)

@@ -197,6 +197,8 @@ const policy = `
 	internal/testutil/jobtest < weir;
 	# Checks the golden bytes of state, for tests of this module.
 	codec < internal/testutil/codectest;
+	# Makes tests smaller under -short, for tests of this module.
+	NONE < internal/testutil/testsize;
 
 	# The API for programs. It links edges and operators, and so exchange and task.
 	client, operator, window, codec, taskmanager/exchange, taskmanager/task < weir;

@@ -13,6 +13,7 @@ import (
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/connectors/generator"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/window"
 )
 
@@ -120,7 +121,7 @@ func (c *cluster) savepointTakes() time.Duration {
 // an edge, and an aligned barrier needs about a second for each edge, also right after five rescales.
 func TestWorkInFlight(t *testing.T) {
 	kinds := []string{"hash", "rebalance", "direct", "union", "broadcast"}
-	for seed := range *graphs {
+	for seed := range testsize.Seeds(*graphs) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		stages := make([]stage, 1+rng.IntN(4))
 		edges := time.Duration(len(stages))

@@ -19,6 +19,7 @@ import (
 	"github.com/weirstream/weir/connectors/generator"
 	"github.com/weirstream/weir/connectors/http"
 	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 )
 
 const backlog = 6000 // the channels hold all of these records
@@ -135,7 +136,7 @@ func jamSettings() map[string]string {
 // the job is disturbed. Nothing panics by then, so a skip that has missed its record, or has hit both,
 // shows in the result.
 func TestSkipInFlight(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range testsize.Seeds(uint64(6)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			j := &jam{slow: []string{"keyed", "last"}[seed%2], poison: 3000 + rng.Uint64N(2000), twice: true}

@@ -11,6 +11,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/connectors/generator"
 	"github.com/weirstream/weir/internal/minicluster"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 )
 
 const many = 200_000 // more than all channels hold
@@ -48,6 +49,7 @@ func backpressured(env *weir.Env) error {
 // TestBackPressure checks that checkpoints complete although the sink is always slow. Records in
 // flight that they contain are processed once, also after the loss of TaskManagers.
 func TestBackPressure(t *testing.T) {
+	testsize.Large(t)
 	for _, settings := range []map[string]string{
 		{"state.backend.type": "heap"},
 		{"state.backend.type": "pebble", "execution.checkpointing.aligned-checkpoint-timeout": "0 s"},
@@ -115,6 +117,7 @@ func backPressure(t *testing.T, dir string, settings map[string]string) {
 // TestAtLeastOnce checks that no channel waits for a barrier in at-least-once mode. Records after a
 // barrier are then processed before the snapshot, and again after a failure.
 func TestAtLeastOnce(t *testing.T) {
+	testsize.Large(t)
 	if n := resultsAfterFailure(t, "EXACTLY_ONCE"); n != many {
 		t.Errorf("exactly once: %d results, want %d", n, many)
 	}
@@ -173,6 +176,7 @@ func resultsAfterFailure(t *testing.T, mode string) (n uint64) {
 // TestRescaleUnderBackPressure checks that, after a rescale, records in flight go to the subtask
 // that has their keys now.
 func TestRescaleUnderBackPressure(t *testing.T) {
+	testsize.Large(t)
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		plan, program, err := weir.ProgramFor(nil, func(string) string { return "" }, backpressured)

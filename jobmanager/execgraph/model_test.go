@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"
 )
@@ -542,7 +543,7 @@ func TestModel(t *testing.T) {
 // TestModelCancel checks that a job which is cancelled at a random point, amid random faults, ends
 // as CANCELED and releases all slots and workers.
 func TestModelCancel(t *testing.T) {
-	for seed := range uint64(1000) {
+	for seed := range testsize.Seeds(uint64(1000)) {
 		m := newModel(t, seed, job.DefaultRestart)
 		at := m.rng.IntN(150)
 		for i := range 200 {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
@@ -121,6 +122,7 @@ func (j *agingJob) checkPages(t *testing.T, storage string) {
 
 // TestOldJob lets leaders continue a log until it overflows. Failures must stay, and reads must not grow.
 func TestOldJob(t *testing.T) {
+	testsize.Large(t)
 	for _, storage := range []string{t.TempDir(), "s3://bucket"} {
 		synctest.Test(t, func(t *testing.T) {
 			bucket := newMeteredBucket()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/operator/joining"
 	"github.com/weirstream/weir/weirtest"
@@ -271,6 +272,7 @@ func containsSuffix(s, end string) bool { return len(s) >= len(end) && s[len(s)-
 // after each step. At the end it checks that records are removed when they can't meet any
 // others.
 func TestIntervalModel(t *testing.T) {
+	testsize.Large(t)
 	for name, b := range map[string][2]time.Duration{
 		"around": {-20 * ms, 20 * ms}, "after": {5 * ms, 90 * ms}, "before": {-70 * ms, -10 * ms}, "near": {-ms, ms}, "wide": {-300 * ms, 200 * ms},
 	} {

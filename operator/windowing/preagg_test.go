@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/operator/windowing"
 	"github.com/weirstream/weir/weirtest"
@@ -77,6 +78,7 @@ func (m timed[T]) OnTimer(c *weir.Ctx[int], out *weir.Collector[string]) error {
 // TestPartials: two producers with independent watermarks and random flushes lead to the
 // same results at the same time, and the same late records, as without pre-aggregation.
 func TestPartials(t *testing.T) {
+	testsize.Large(t)
 	for name, a := range map[string]window.Assigner{
 		"tumbling": window.Tumbling(10 * ms), "sliding": window.Sliding(20*ms, 5*ms), "uneven": window.Sliding(20*ms, 7*ms), "gaps": window.Sliding(5*ms, 12*ms),
 	} {

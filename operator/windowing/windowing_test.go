@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator/windowing"
 	"github.com/weirstream/weir/weirtest"
 	"github.com/weirstream/weir/window"
@@ -292,6 +293,7 @@ func (counting) OnMerge(c *window.Context, other window.State) window.Result {
 // TestTriggers: for every combination of assigner, trigger, evictor and lateness, restores
 // and rescales after each step don't change the output, and there is some.
 func TestTriggers(t *testing.T) {
+	testsize.Large(t)
 	triggers := map[string]window.Trigger{
 		"event time": window.OnEventTime(), "purging event time": window.Purging(window.OnEventTime()),
 		"processing time": window.OnProcessingTime(), "count": window.Every(3), "purging count": window.Purging(window.Every(3)),

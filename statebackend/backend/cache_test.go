@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
@@ -197,7 +198,7 @@ func (h *host) damage() {
 // files. The state is always that of the completed checkpoint, also after merges. A host that has
 // had the files downloads nothing, and an empty one little more than the checkpoint at any parallelism.
 func TestCache(t *testing.T) {
-	for seed := range uint64(3 * min(eachSeeds, 2)) { // of three configurations
+	for seed := range testsize.Seeds(uint64(3 * min(eachSeeds, 2))) { // of three configurations
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &host{t: t, r: rand.New(rand.NewPCG(seed, 0)), store: &counted{Store: objstore.NewMemory("test")}, cold: seed%3 > 0}
 			if seed%3 == 2 { // the runs are SSTables

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -16,6 +17,7 @@ import (
 // before or after their indexes were read. Whichever reader comes first, the state is right, nothing
 // fails, no damage is reported, and later restores have intact copies.
 func TestDamagedCachedCopies(t *testing.T) {
+	testsize.Large(t)
 	readers := []struct {
 		name string
 		read func(h *host)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
@@ -86,6 +87,7 @@ func (s *largeState) record(k uint64, exists, rewrite bool) {
 
 // TestCountsBeyondMemory bounds the costs of a record at 15 to 50 budgets, also after a restore.
 func TestCountsBeyondMemory(t *testing.T) {
+	testsize.Large(t)
 	for name, c := range map[string]struct {
 		budget                       int64
 		keys                         uint64

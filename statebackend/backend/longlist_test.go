@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
@@ -334,7 +335,7 @@ func TestLongListsModel(t *testing.T) {
 		Added int8
 		Text  string
 	}
-	for seed := range uint64(*stateScale * 6) {
+	for seed := range testsize.Seeds(uint64(*stateScale * 6)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r, store := rand.New(rand.NewPCG(seed, 1)), objstore.NewMemory("long")
 			var from statebackend.Result

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/table"
 )
@@ -36,7 +37,7 @@ func TestMetamorphic(t *testing.T) {
 	}
 	spilled := func(b Backend) bool { return b.(*backend.Backend).Spilled() }
 	var sum [configurations]Stats
-	for seed := *first; seed < *first+*seeds; seed++ {
+	for seed := *first; seed < *first+testsize.Seeds(*seeds); seed++ {
 		var c Config
 		switch seed % configurations {
 		case 0:
@@ -60,7 +61,7 @@ func TestMetamorphic(t *testing.T) {
 			add(&sum[seed%configurations], Run(t, c, seed))
 		})
 	}
-	if *seeds < configurations*enoughSeeds {
+	if testsize.Seeds(*seeds) < configurations*enoughSeeds {
 		return
 	}
 	pieces := 0
@@ -87,7 +88,7 @@ func TestFaults(t *testing.T) {
 		return backend.New(backend.Options{Table: o, Runs: r, Cold: true, LoadLimit: 1})
 	}
 	var sum Stats
-	for seed := *first; seed < *first+*seeds/5; seed++ {
+	for seed := *first; seed < *first+testsize.Seeds(*seeds/5); seed++ {
 		c := Config{Make: newHeap, Keys: 40, Steps: 130, Faults: 0.003}
 		if seed%2 > 0 {
 			c = Config{Make: newPebble, Keys: 60, Steps: 130, Budget: 40 << 10, InlineLimit: 1 << 10, Faults: 0.003}
@@ -99,7 +100,7 @@ func TestFaults(t *testing.T) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { add(&sum, Run(t, c, seed)) })
 	}
 	t.Logf("%+v", sum)
-	if *seeds >= 100 && (sum.Injected == 0 || sum.Failed == 0 || sum.Died == 0 || sum.Completed == 0) {
+	if testsize.Seeds(*seeds) >= 100 && (sum.Injected == 0 || sum.Failed == 0 || sum.Died == 0 || sum.Completed == 0) {
 		t.Errorf("not every path was taken: %+v", sum)
 	}
 }

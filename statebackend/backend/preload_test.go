@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
@@ -40,13 +41,13 @@ var preloadSeeds = flag.Uint64("preload-seeds", 120, "seeds of TestPreloadEquals
 // and must still have it after the same changes, a checkpoint and a restore from that.
 func TestPreloadEqualsColdRestore(t *testing.T) {
 	paths := map[string]int{}
-	for seed := *first; seed < *first+*preloadSeeds; seed++ {
+	for seed := *first; seed < *first+testsize.Seeds(*preloadSeeds); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { newUpgrade(t, seed, paths).run() })
 		})
 	}
 	t.Log(paths)
-	if *preloadSeeds < 100 {
+	if testsize.Seeds(*preloadSeeds) < 100 {
 		return
 	}
 	for _, path := range []string{

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/objstore/storetest"
@@ -96,7 +97,7 @@ func (h *host) unseen(seen map[string]bool) (bytes int64) {
 // takes checkpoints and merges runs between the rounds of the preload. Each round, and the restore, download
 // only what is new, and as much as was announced. The restored state is that of the completed checkpoint.
 func TestPreloadFiles(t *testing.T) {
-	for seed := range uint64(3 * min(eachSeeds, 2)) {
+	for seed := range testsize.Seeds(uint64(3 * min(eachSeeds, 2))) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := newHost(t, seed, objstore.NewMemory("test"))
 			// Subtasks that share a file each read its tail, and some blocks of their neighbours.
@@ -193,7 +194,7 @@ func TestPreloadedFilesAreFreed(t *testing.T) {
 // preloaders or at another, does not wait for it, and takes the other files. The preload returns as
 // soon as it is ended.
 func TestUnfinishedPreload(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range testsize.Seeds(uint64(6)) {
 		synctest.Test(t, func(t *testing.T) {
 			h := newHost(t, seed, objstore.NewMemory("test"))
 			h.checkpoint(hostKeys/8, true)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
@@ -104,6 +105,7 @@ func (j *timerJob) fireAll(n uint64) {
 // TestTimersStayWithinBudget: timers of ten times the budget are registered, restored in both ways and
 // fired, and memory stays near the budget. No timer is looked up in the cold tier.
 func TestTimersStayWithinBudget(t *testing.T) {
+	testsize.Large(t)
 	const n, budget = 40_000, 256 << 10
 	for _, shape := range timerShapes {
 		t.Run(shape.name, func(t *testing.T) {

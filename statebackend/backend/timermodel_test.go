@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/table"
@@ -51,7 +52,7 @@ type timerCut struct {
 // preloader.
 func TestTimerModel(t *testing.T) {
 	paths := map[string]int{}
-	for seed := range uint64(16) {
+	for seed := range testsize.Seeds(uint64(16)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { runTimerModel(t, seed, paths) })
 		})

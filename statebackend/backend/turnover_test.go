@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
 // TestFewHits: while nearly every record reads and rewrites a value of the cold tier, each finds the
 // last value of its key, and slabs are used again instead of becoming garbage.
 func TestFewHits(t *testing.T) {
+	testsize.Large(t)
 	const keys, records, budget, longest = 60_000, 150_000, 8 << 20, 1000
 	store, err := objstore.OpenFS(t.TempDir())
 	if err != nil {

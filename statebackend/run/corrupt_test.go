@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/objstore/storetest"
 	"github.com/weirstream/weir/stream"
@@ -76,6 +77,7 @@ func verifyDamaged(t *testing.T, r Run, b []byte) error {
 }
 
 func TestEveryTruncationAndBitFlipIsFound(t *testing.T) {
+	testsize.Large(t)
 	inBothFormats(t, everyTruncationAndBitFlipIsFound)
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
@@ -58,7 +59,7 @@ func TestSetAfterGet(t *testing.T) {
 // table grows beyond the size at which it is prefetched, keys are cleared, and cuts are copied. Each
 // cut must have the values as they were at its freeze (I17).
 func TestInPlace(t *testing.T) {
-	for seed := range uint64(3) {
+	for seed := range testsize.Seeds(uint64(3)) {
 		r := rand.New(rand.NewPCG(seed, 3))
 		d := &disk{m: map[string][]byte{}}
 		w := newWorld(t, false, nil)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/table"
 )
@@ -16,7 +17,7 @@ import (
 // TestMapCursor: between the steps of a cursor, its map changes, leaves memory, comes back and is restored. The
 // cursor returns each entry that exists throughout, in order, and with its present value.
 func TestMapCursor(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range testsize.Seeds(uint64(60)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { runCursor(t, seed) })
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
@@ -94,7 +95,7 @@ func (s mapStore) change(t *testing.T, r *rand.Rand, want []map[string]string, i
 // TestSmallMaps: maps that become small and large while cuts are copied, fail or complete, and while entries are
 // evicted and loaded, equal Go's maps. Each complete cut restores the maps as they were at its freeze (I17, I38).
 func TestSmallMaps(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range testsize.Seeds(uint64(60)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { runSmallMaps(t, rand.New(rand.NewPCG(seed, 3))) })
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
@@ -327,7 +328,7 @@ func (w *world) check(keys int) {
 // TestModel compares a store with ordered maps, over random operations, cuts that succeed or fail
 // meanwhile, evictions and restores (I17, I18, I38).
 func TestModel(t *testing.T) {
-	for seed := range uint64(10) {
+	for seed := range testsize.Seeds(uint64(10)) {
 		for _, words := range []bool{true, false} {
 			for _, cold := range []bool{false, true} {
 				t.Run(fmt.Sprintf("seed=%d/words=%v/cold=%v", seed, words, cold), func(t *testing.T) {
@@ -446,6 +447,7 @@ func (w *world) restored(d *disk, tier table.Cold) *world {
 
 // TestManyKeys makes segments grow and split.
 func TestManyKeys(t *testing.T) {
+	testsize.Large(t)
 	s := table.New(table.Options{Range: stream.RangeOf(0, 512), KeyWidth: 8})
 	v, err := table.NewValue(s, desc(1, "n", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 
 	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
@@ -139,6 +140,7 @@ func TestWrongFolder(t *testing.T) {
 // TestRestoredIsNotReadWhole: restored records are read while they are processed, not all up front. A checkpoint that
 // is taken meanwhile contains the remaining records of each subtask, and no record is lost or processed twice.
 func TestRestoredIsNotReadWhole(t *testing.T) {
+	testsize.Large(t)
 	synctest.Test(t, func(t *testing.T) {
 		u := newJoinRig(t)
 		store := &counting{Store: u.store}

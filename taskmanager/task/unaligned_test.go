@@ -10,6 +10,7 @@ import (
 
 	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
@@ -189,7 +190,7 @@ func (u *joinRig) finish(id stream.CheckpointID) {
 // complete theirs when they continue. After a restore every record is processed once, at any parallelism, also if it
 // was in flight in several checkpoints.
 func TestUnaligned(t *testing.T) {
-	for seed := range uint64(5) {
+	for seed := range testsize.Seeds(uint64(5)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				random := rand.New(rand.NewPCG(seed, 7))
@@ -240,7 +241,7 @@ func TestUnaligned(t *testing.T) {
 
 // TestUnalignedRunning: barriers overtake while all subtasks process records, and one source ends early.
 func TestUnalignedRunning(t *testing.T) {
-	for seed := range uint64(3) {
+	for seed := range testsize.Seeds(uint64(3)) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 8))
 			u := newJoinRig(t)

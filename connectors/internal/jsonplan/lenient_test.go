@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weirstream/weir/internal/testutil/testsize"
 )
 
 // everywhere has a T in each kind of place. The plan passes Library to the library.
@@ -118,7 +120,7 @@ func TestLenientTimes(t *testing.T) {
 func TestLenientOnlyAdds(t *testing.T) {
 	setLocal(t)
 	lenient := NewLenient(time.FixedZone("home", 7200))
-	for seed := range *seeds {
+	for seed := range testsize.Seeds(*seeds) {
 		g, typ := rootType(seed)
 		plan := compile(typ, reading)
 		s := scanner{lenient: lenient, watch: NewWatch(typ, nil)}

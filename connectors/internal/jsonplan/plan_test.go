@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/weirstream/weir/internal/testutil/testsize"
 )
 
 // sameSigns reports whether the floats of two deeply equal values have the same signs, and their
@@ -109,7 +111,7 @@ var seeds = flag.Uint64("seeds", 600, "the number of generated types")
 // TestDecode also checks that usual types and input take the fast path.
 func TestDecode(t *testing.T) {
 	setLocal(t)
-	for seed := range *seeds {
+	for seed := range testsize.Seeds(*seeds) {
 		var s scanner
 		g, typ := rootType(seed)
 		plan, usual := compile(typ, reading), !g.wild && indirect(typ) != reflect.TypeFor[upper]()
@@ -128,7 +130,7 @@ func TestDecode(t *testing.T) {
 }
 
 func TestEncode(t *testing.T) {
-	for seed := range *seeds {
+	for seed := range testsize.Seeds(*seeds) {
 		g, typ := rootType(seed)
 		plan := compile(typ, writing)
 		for round := range 12 {

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"testing"
 
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/jobmanager/lineage"
 )
 
@@ -11,10 +12,13 @@ var seeds = flag.Uint64("seeds", 600, "number of seeds that TestSeeds runs")
 
 // TestSeeds runs many seeds, each of which must keep the invariants I33 to I36, I56, I57 and I67.
 func TestSeeds(t *testing.T) {
-	sum := Play(0, *seeds, 1)
+	sum := Play(0, testsize.Seeds(*seeds), 1)
 	t.Log(sum)
 	if len(sum.Failed) > 0 {
 		t.Fatal(sum.Failed[0].Explain())
+	}
+	if testing.Short() { // too few seeds for each outcome
+		return
 	}
 	outcomes := []string{
 		"refused", "upgrades-completed", "upgrades-failed", "adopted-upgrades", "deleted-snapshots",

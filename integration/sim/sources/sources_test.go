@@ -4,6 +4,8 @@ import (
 	"flag"
 	"strings"
 	"testing"
+
+	"github.com/weirstream/weir/internal/testutil/testsize"
 )
 
 var (
@@ -12,7 +14,7 @@ var (
 )
 
 func TestSeeds(t *testing.T) {
-	sum := Play(*first, *seeds, NoMutant)
+	sum := Play(*first, testsize.Seeds(*seeds), NoMutant)
 	t.Log(sum)
 	for _, r := range sum.Failed {
 		t.Errorf("seed %d: %s", r.Seed, r.Violation)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/testutil/testsize"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/savepoint"
 )
@@ -204,7 +205,7 @@ func randomSavepoint(t testing.TB, seed uint64) string {
 
 // TestRoundTrips checks that export and import give the same bytes, for random states and types.
 func TestRoundTrips(t *testing.T) {
-	for seed := range uint64(seeds) {
+	for seed := range testsize.Seeds(uint64(seeds)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			from := randomSavepoint(t, seed)
