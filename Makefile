@@ -22,8 +22,8 @@ PLAIN = GOFLAGS= CGO_ENABLED= go
 export RAPID_SEED ?= 1
 
 .NOTPARALLEL:
-.PHONY: demo build test test-all lint test-sample test-plain test-race test-servers test-cluster test-deploy \
-	test-servers-race test-releases fuzz sim mutants chaos chaos-examples operations changes transactions orphans soak example-orders bench bench-wide bench-moves scale tools proto \
+.PHONY: demo build test test-full test-all lint test-sample test-plain test-race test-servers test-cluster test-deploy \
+	test-servers-race fuzz sim mutants chaos chaos-examples operations changes transactions orphans soak example-orders bench bench-wide bench-moves scale tools proto \
 	page screenshots fmt clean
 
 demo: build
@@ -34,12 +34,20 @@ build:
 
 # Tests
 
+# test must stay within five minutes on two cores. With -short, tests run fewer seeds and the large ones
+# are skipped (internal/testutil/testsize). The packages below FULL_ONLY are left out, except for the
+# simulators. Most of them link a whole program, or run for long.
+FULL_ONLY = bench|examples|integration|internal/lint|internal/snapshot/flink|savepoint/flink
 test:
+	$(TEST) -short $$(go list -e -find ./... | grep -vE '/weir/($(FULL_ONLY))(/|$$)') ./integration/sim/...
+	$(TEST),cluster -short ./integration/smoke
+
+test-full:
 	$(TEST) ./...
 	$(TEST),cluster ./integration/smoke
 
 # test-servers comes last, because its tests have by then passed under the race detector.
-test-all: test-servers-race test-race test-deploy test-releases lint test test-plain test-cluster test-servers
+test-all: test-servers-race test-race test-deploy lint test test-full test-plain test-cluster test-servers
 
 # go vet and staticcheck for all modules and tags, the rules of internal/lint, the web page, and Python.
 VET = vet -vettool=$(CURDIR)/bin/tools/vettool
@@ -78,10 +86,10 @@ LARGE = TestColumnsAsValues TestFlagsApplyToPathOfProgram TestLargeOperatorState
 	TestRowLimit TestRunRestores TestShowReadsOneKeyGroup TestTimersStayWithinBudget
 test-all: LARGE =
 test-race:
-	CGO_ENABLED=1 $(TEST) -race -short -skip '^($(shell echo $(LARGE) | tr ' ' '|'))$$' $(RACE)
+	CGO_ENABLED=1 $(TEST) -race -skip '^($(shell echo $(LARGE) | tr ' ' '|'))$$' $(RACE)
 	$(TEST) $(CHECKPTR) $(UNSAFE)
 
-# Only the tests that the tag adds: `make test` runs the others of their packages.
+# Only the tests that the tag adds: `make test-full` runs the others of their packages.
 # ONLY=./stores/gcs selects packages, also for test-cluster. .ci/packages lists those of both targets.
 SERVER_FILES = $(shell grep -rlx --include='*_test.go' '//go:build servers' .)
 SERVER_TESTS = -run '^($(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).*/\1/p' $(SERVER_FILES) | paste -sd'|' -))$$' \
@@ -102,16 +110,11 @@ test-deploy:
 	$(TEST),cluster,servers,deploy -count=1 -p 1 -skip '^Test(Hosts|Image)$$' ./integration/deploy ./integration/flink
 	go -C deploy/kubernetes/operator test -count=1 -vet=off -tags=cluster ./...
 
-# test-cluster runs the programs and daemons of the newest release; these are the others.
-test-releases:
-	for commit in $$(sed '$$d' integration/released/commits.txt); do \
-		$(TEST),cluster,servers -run 'TestReleased(Jobs|Upgrade|Mixed|Minors|BlueGreen|LogInBucket|Slot)$$' \
-			./integration/released -release $$commit || exit; done
-
 # The part of the slower targets that the gate always runs. It leaves out the object stores, whose
-# servers take many minutes to install.
+# servers take many minutes to install. When the gate later runs one of these packages, it skips what -run
+# selects here, so each line has the tags of that package's target.
 test-sample: tools
-	$(TEST),cluster -run '^Test(API|UserModule|ReleasedGraphs|ReleasedStored.*|ReleasedTests)$$' ./integration/released
+	$(TEST),cluster,servers -run '^Test(UserModule|ReleasedGraphs|ReleasedStored.*|ReleasedPrograms)$$' ./integration/released
 	$(TEST),servers -run '^TestWithServers$$/^(kafka|postgres)' ./integration/conformance
 	$(TEST),cluster,servers -run '^TestHosts$$' ./integration/deploy
 	$(MAKE) test-race RACE='./taskmanager/... ./jobmanager/jobmaster ./jobmanager/session ./operator ./operator/requests ./internal/base/loop'
