@@ -107,6 +107,9 @@ func (c *Coordinator) resumeVerification(now time.Time, e TookOver) {
 		c.forgetVerification()
 		return
 	}
+	if v.state.BeganAtMs == 0 && len(v.state.Damaged) > 0 { // only a pass knows the files that a repair needs
+		v.state.BeganAtMs = now.UnixMilli()
+	}
 	if s := v.state; s.BeganAtMs != 0 {
 		// Files whose paths sort before NextFile count as read. But a repair writes new files, which
 		// nobody has read and whose paths may also sort before NextFile. So if the persisted pass has
