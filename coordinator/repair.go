@@ -213,9 +213,8 @@ func (c *Coordinator) checkRepair(now time.Time, p *checkpoint, effects []Effect
 }
 
 // NotAsked is the value of Integrity.Unrepaired if the subtasks have neither repaired a damaged
-// file of keyed state nor reported why they can't. The coordinator then assumes that the job's
-// program is too old to understand the request for a repair.
-const NotAsked = "its program was built with a release of Weir that does not repair files"
+// file of keyed state nor reported why they can't.
+const NotAsked = "its subtasks have neither written the state again nor said why"
 
 // forgetVerification discards the results of the verification, except for the record of past
 // repairs. It is called when the job falls back to an older checkpoint, which lists other files. It

@@ -73,21 +73,8 @@ func TestSkipsAreBounded(t *testing.T) {
 	})
 }
 
-// TestSkipsWithOldWorkers uses the world's TaskManagers, which don't report that their
-// workers replay.
-func TestSkipsWithOldWorkers(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.skips = w.newSkips([]*metapb.Skip{skipAt(1, w.dir)})
-		j := w.submit(new(counting).as("count"), nil, nil)
-		j.nextCheckpoint()
-		if v := j.view(); v.State != api.StateRunning || w.logged("reads a skipped record again") != 1 {
-			t.Errorf("the job is %s; want it to run, with one warning", v.State)
-		}
-	})
-}
-
-// TestDiagnosisKnowsAllRegions deploys two regions on workers that can't replay. The diagnosis
-// must know that of both, and so begin no careful replay, whichever fails.
+// TestDiagnosisKnowsAllRegions deploys two regions. The diagnosis must begin a careful replay, whichever
+// fails.
 func TestDiagnosisKnowsAllRegions(t *testing.T) {
 	for _, failing := range []string{"a", "b"} {
 		inWorld(t, func(w *world) {
@@ -104,7 +91,7 @@ func TestDiagnosisKnowsAllRegions(t *testing.T) {
 				return nil
 			}, map[string]string{"parallelism.default": "1", "restart-strategy.skip-records.max-per-hour": "1"}, nil)
 			w.until("a restart", func() bool { return j.view().Restarts > 0 })
-			if w.logged("replays its input carefully") != 0 {
+			if w.logged("replays its input carefully") == 0 {
 				t.Errorf("the diagnosis has missed the deployment of source %s", failing)
 			}
 		})

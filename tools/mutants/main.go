@@ -109,7 +109,7 @@ var failed = regexp.MustCompile(`(?m)^\s*--- FAIL: (\S+)`)
 // finds runs the tests with the overlay and returns the name of the first that fails, "" if
 // all pass. A mutant that does not compile is an error.
 func finds(overlay string, t Test, through []string) (string, error) {
-	args := append(slices.Clone(through), "go", "test", "-overlay="+overlay, "-vet=off", "-short", "-timeout=4m", "-failfast")
+	args := append(slices.Clone(through), "go", "test", "-overlay="+overlay, "-vet=off", "-timeout=4m", "-failfast")
 	args = append(args, t.Package)
 	if t.Run != "" {
 		args = append(args, strings.Fields("-run="+t.Run)...)
