@@ -166,6 +166,8 @@ func neededByError(c retention.Cluster, store retention.Store, path string, jobs
 	for _, h := range c.Protections {
 		if h.Job == jobs[0] && h.Installed != "" {
 			hint = advice.Uninstall(h.Installed, h.Job, advice.HasEnded).String()
+		} else if h.Job == jobs[0] && h.Outdated {
+			hint = advice.GiveUpOutdated(h.Job).String()
 		}
 	}
 	return lineage.InUseError(fmt.Sprintf("job %s still needs files of %s", strings.Join(jobs, ", job "), path), hint)

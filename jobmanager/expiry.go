@@ -45,14 +45,11 @@ func (d *Dispatcher) forgetOld() {
 	})
 	oldest := time.Now().Add(-d.manager.cfg.RetainFor).UnixMilli()
 	users := retention.Cluster{Entries: slices.Collect(maps.Values(d.collector.entries))}
-	records := map[string]*metapb.JobRecord{}
-	for id, e := range d.jobTable.byID {
-		records[string(id)] = e.accepted()
-	}
+	records := d.jobTable.records()
 	waysBack := d.lineages.table.WaysBack(records)
 	for i, e := range all {
 		s := e.state
-		if i < d.manager.cfg.RetainJobs && s.Result.EndedAtMs >= oldest || d.lineages.table.Held(s) || d.lineages.table.Outdated(s) {
+		if i < d.manager.cfg.RetainJobs && s.Result.EndedAtMs >= oldest || d.lineages.table.Held(s) || d.lineages.table.Outdated(s, records) {
 			continue
 		}
 		id := s.Record.JobId

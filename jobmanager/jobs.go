@@ -195,7 +195,7 @@ func (d *Dispatcher) endedView(e *jobEntry) *api.Job {
 	if p != nil {
 		v.Poison = diagnosis.Advised(v.ID, e.plan, p, false)
 	}
-	v.Outdated = d.lineages.table.Outdated(s) || v.Held && d.manager.outdated(e.plan)
+	v.Outdated = s.Result.Outdated && d.lineages.table.Outdated(s, d.jobTable.records()) || v.Held && d.manager.outdated(e.plan)
 	if v.Poison != nil && (v.Held || v.Outdated || d.lineages.table.Of(v.ID).GetJobId() != v.ID) {
 		v.Poison.Advice = nil // no command continues this job
 	}

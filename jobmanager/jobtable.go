@@ -111,6 +111,15 @@ func (t *jobTable) masters() (all []*jobmaster.Master) {
 	return all
 }
 
+// records returns the result of accepted for each job.
+func (t *jobTable) records() map[string]*metapb.JobRecord {
+	all := make(map[string]*metapb.JobRecord, len(t.byID))
+	for id, e := range t.byID {
+		all[string(id)] = e.accepted()
+	}
+	return all
+}
+
 // endedState returns the HA metadata of a job in the phase jobEnded, and nil for any other job.
 func (t *jobTable) endedState(id job.ID) *ha.JobState {
 	if e := t.get(id); e.phase == jobEnded {

@@ -13,6 +13,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
 	"github.com/weirstream/weir/internal/base/buildflags"
 	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager/lineage"
@@ -54,6 +55,10 @@ func (w *world) upgradeCluster() {
 func (w *world) expire() {
 	<-time.After(2 * w.retain) // virtual time
 	w.depose()
+	w.until("the TaskManagers are back", func() bool {
+		all, _ := w.manager.API().TaskManagers(w.t.Context())
+		return len(all) == len(w.tms)
+	})
 	synctest.Wait()
 }
 
@@ -135,22 +140,53 @@ func TestOutdatedJobIsNotRolledBackTo(t *testing.T) {
 	})
 }
 
-// TestCancelOfOutdatedJob checks that such a job expires after a cancel, and leaves its checkpoint.
+// TestOutdatedJobIsRunFrom checks that a job from its checkpoint ends the wait only if it has the same
+// arguments. The printed command would then publish all results twice.
+func TestOutdatedJobIsRunFrom(t *testing.T) {
+	for _, args := range [][]string{nil, {"--out", "elsewhere"}} {
+		inWorld(t, func(t *testing.T, w *world) {
+			w.runOldJob()
+			w.upgradeCluster()
+			plan := testPlan()
+			plan.Args = args
+			_, _, err := w.manager.Submit(t.Context(), Submission{
+				ID: secondJob, Plan: plan, BinarySHA256: w.binary, Restore: api.Restore{Path: w.outdatedJob().LastCheckpoint.Path},
+			})
+			must(0, err)(t)
+			all := must(w.manager.API().Jobs(t.Context()))(t)
+			if waits := slices.ContainsFunc(all, func(j *api.Job) bool { return j.Outdated }); waits != (args != nil) {
+				t.Errorf("beside a job with the arguments %q, the job is outdated: %t", args, waits)
+			}
+		})
+	}
+}
+
+// TestCancelOfOutdatedJob checks that the checkpoint of such a job can be deleted only after a cancel, which
+// also lets the job expire.
 func TestCancelOfOutdatedJob(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.runOldJob()
 		w.upgradeCluster()
+		path := w.outdatedJob().LastCheckpoint.Path
+		dispose := func() error {
+			return w.disposed(must(w.manager.API().Dispose(t.Context(), api.DisposalRequest{Path: path}))(t))
+		}
+		refusal, ok := errors.AsType[*api.Error](dispose())
+		if !ok {
+			t.Fatal("the checkpoint is deleted")
+		}
+		advicetest.Command(t, strings.Join(refusal.Hints, "\n"), advice.GiveUpOutdated(string(testJob)))
 		for range 2 {
 			must(0, w.manager.Cancel(t.Context(), testJob))(t)
 			if j := w.view(); j.Outdated || j.State != api.StateCanceled {
 				t.Errorf("the job is %s, outdated: %t", j.State, j.Outdated)
 			}
-			w.depose()
 		}
 		w.expire()
 		if all := must(w.manager.API().Jobs(t.Context()))(t); len(all) != 0 || len(w.metadataFiles()) == 0 {
 			t.Errorf("%d jobs are listed, and the checkpoints are %q", len(all), w.metadataFiles())
 		}
+		must(0, dispose())(t)
 	})
 }
 

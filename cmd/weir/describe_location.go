@@ -35,5 +35,9 @@ func locationRows(j *api.Job) (rows [][]string) {
 
 // outdatedLine says why an outdated job does not run, and ends with the command that continues it.
 func outdatedLine(j *api.Job) string {
-	return "its program is too old for this cluster, and its state is kept; " + advice.ContinueRebuilt(j.ID, j.Held).String()
+	state := "its state is kept"
+	if j.LastCheckpoint == nil && j.StartedFrom == nil {
+		state = "it has no checkpoint, so it will start from the beginning"
+	}
+	return "its program is too old for this cluster, and " + state + "; " + advice.ContinueRebuilt(j.ID, j.Held).String()
 }

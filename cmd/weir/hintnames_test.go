@@ -122,6 +122,7 @@ func hintsWithNames(n *names) []advice.Hint {
 		advice.ContinueRebuilt(n.typed(), false),
 		advice.ContinueRebuilt(n.job(), true),
 		advice.RecoverRebuilt(n.path(), n.plain(), "--start"),
+		advice.GiveUpOutdated(n.job()),
 		advice.WithRebuilt().AddedTo([]string{"start", n.typed()}),
 		// recovery.go
 		advice.ReleaseHeld(n.job()),

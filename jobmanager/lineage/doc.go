@@ -18,6 +18,7 @@
 //	rounds.go     when a blue/green upgrade switches to the new job
 //	changes.go    which rescales and parameters the new program inherits
 //	failed.go     which failed jobs nothing has replaced
+//	outdated.go   which jobs wait for a rebuilt program
 //	migrate.go    lineages and upgrades for jobs that were created by release 0.1
 //
 // The package does no I/O. Its functions return the lineage to persist and never modify their

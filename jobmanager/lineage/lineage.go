@@ -231,11 +231,6 @@ func Keeps(l *metapb.Lineage, job string) bool {
 		l.JobId == job && (l.InstallName != "" || len(l.Jobs) > 1))
 }
 
-// Outdated reports whether the job s has ended because its program is too old, and no job continues it yet.
-func (t Table) Outdated(s *ha.JobState) bool {
-	return s.Result.GetOutdated() && t.Of(s.Record.JobId).GetJobId() == s.Record.JobId
-}
-
 // Without returns a copy of l without the given job, or nil if that was its only job.
 func Without(l *metapb.Lineage, job string) *metapb.Lineage {
 	l = proto.CloneOf(l)

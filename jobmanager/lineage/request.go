@@ -164,7 +164,7 @@ func upgradeProtections(u *metapb.Upgrade, jobs []retention.Job) (all []retentio
 // Protections returns what the lineages protect from deletion: the files of their upgrades, and the
 // last snapshot of each lineage that has an install name (see weir upgrade --install), because the
 // next installation under that name continues from it. The equal checkpoint of a savepoint is
-// protected too.
+// protected too, and so is the last snapshot of an outdated job.
 //
 // A lineage records the end of its job only some time after a stop has responded. Until then the
 // snapshot is taken from jobs, which must have been read after t.
@@ -188,7 +188,7 @@ func (t Table) Protections(jobs []retention.Job) (all []retention.Protection) {
 			}
 		}
 	}
-	return all
+	return append(all, t.outdatedProtections(jobs)...)
 }
 
 // HandedOver reports whether an upgrade stopped the job and kept its last checkpoint for the

@@ -203,7 +203,7 @@ func (p *Plan) deleteClaimed(e *metapb.Retention, store Store, roots func() *Roo
 
 // protectsFor reports whether a start or an upgrade protects files on behalf of the job.
 func (c Cluster) protectsFor(job string) bool {
-	return slices.ContainsFunc(c.Protections, func(h Protection) bool { return h.Job == job && h.Installed == "" })
+	return slices.ContainsFunc(c.Protections, func(h Protection) bool { return h.Job == job && h.Installed == "" && !h.Outdated })
 }
 
 // Settled reports whether the job's retention entry is up to date, so that the job may be removed

@@ -44,6 +44,8 @@ type Protection struct {
 	// Installed is the install name (see weir upgrade --install) of the job that left Snapshot
 	// behind. It is used in messages and may be empty.
 	Installed string
+	// Outdated is set if the job has left Snapshot behind, and waits for a rebuilt program.
+	Outdated bool
 }
 
 // Store is a view of the stores that hold snapshots.

@@ -25,3 +25,12 @@ func RecoverRebuilt(replica, lineage string, flags ...string) Hint {
 func WithRebuilt() Hint {
 	return Hint{Purpose: rebuild + "repeat the command", Command: "--program PROGRAM"}
 }
+
+// GiveUpOutdated makes an outdated job an ordinary cancelled one, whose snapshot may be deleted.
+func GiveUpOutdated(job string) Hint {
+	return Hint{
+		Loss:    "this lets job " + job + " expire, which waits for a rebuilt program with that state",
+		Purpose: "if you no longer need it",
+		Command: weirOn("cancel", job),
+	}
+}
