@@ -130,6 +130,9 @@ func (a API) beginUpgrade(ctx context.Context, u *metapb.Upgrade, r api.UpgradeR
 			}
 			return lineage.View(l, same), nil
 		}
+		if t.Held(old) && a.m.outdated(before) {
+			return nil, lineage.HeldError(u.OldJob, advice.ContinueRebuilt(u.OldJob, true))
+		}
 		return nil, cmp.Or(t.MayUpgrade(old, r.Mode != ""), lineage.CheckFinished(old, r))
 	}
 	if view, err := askLeader(ctx, d, func(_ *Dispatcher, respond func(*api.Upgrade, error)) {

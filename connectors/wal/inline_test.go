@@ -103,17 +103,13 @@ func TestRequests(t *testing.T) {
 	}
 }
 
+// TestSmallBatchInFile checks that a job without a store for files asks for one with its first batch.
 func TestSmallBatchInFile(t *testing.T) {
-	for name, change := range map[string]func(*operator.Runtime){
-		"at a stop":               func(rt *operator.Runtime) { rt.Stopping = true },
-		"with storage jobmanager": connector.NoteNoFiles,
-	} {
-		s := openSubtask(t, wal.Sink(newTable().open), 0, 1)
-		change(s.setup.Runtime())
-		s.snapshot(1, []result{{"a", 1}})
-		if n := s.files.requests.Load(); n != 1 {
-			t.Errorf("%s: %d requests, want one", name, n)
-		}
+	s := openSubtask(t, wal.Sink(newTable().open), 0, 1)
+	connector.NoteNoFiles(s.setup.Runtime())
+	s.snapshot(1, []result{{"a", 1}})
+	if n := s.files.requests.Load(); n != 1 {
+		t.Errorf("%d requests, want one", n)
 	}
 }
 

@@ -64,6 +64,7 @@ func TestOutdated(t *testing.T) {
 		hint := advice.ContinueRebuilt(j.ID, true)
 		advicetest.Command(t, c.Must("describe", j.ID).Stdout, hint)
 		advicetest.Command(t, c.Run("start", "--held").Stderr, hint)
+		advicetest.Command(t, c.Run("upgrade", j.ID, rebuilt, "--mode", "last-state").Stderr, hint)
 		checkContinued(c, c.Follow(c.Must("list").Stderr, hint, "PROGRAM", rebuilt).LastLine(), out)
 	})
 

@@ -172,7 +172,12 @@ func (t Table) HeldLineages(jobs []retention.Job) map[string]bool {
 }
 
 func heldError(id string) error {
+	return HeldError(id, advice.ReleaseHeld(id), advice.ReleaseAllHeld())
+}
+
+// HeldError refuses to replace the held job id. The hints release it.
+func HeldError(id string, hints ...advice.Hint) error {
 	return api.NewError(api.ErrConflict, "JOB_HELD",
 		fmt.Sprintf("job %s is held, because %s: the original may still publish the same results", id, heldText),
-		advice.Lines(advice.ReleaseHeld(id), advice.ReleaseAllHeld())...)
+		advice.Lines(hints...)...)
 }

@@ -23,7 +23,7 @@ func RecoverRebuilt(replica, lineage string, flags ...string) Hint {
 
 // WithRebuilt gives another program to a weir start or weir recover that has more words to keep.
 func WithRebuilt() Hint {
-	return Hint{Purpose: rebuild + "repeat the command", Command: "--program PROGRAM"}
+	return Hint{Purpose: rebuild + "repeat the command, with this flag before any --", Command: "--program PROGRAM"}
 }
 
 // GiveUpOutdated makes an outdated job an ordinary cancelled one, whose snapshot may be deleted.
