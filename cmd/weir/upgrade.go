@@ -16,6 +16,7 @@ import (
 	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/internal/cluster/jobbinary"
+	"github.com/weirstream/weir/jobmanager/lineage"
 )
 
 // upgradeFlags holds the flags that are specific to `weir upgrade`.
@@ -253,8 +254,11 @@ func (c *cli) params(names []string) map[string]string {
 func (u *upgrade) follow(ctx context.Context, status *api.Upgrade) (*api.Upgrade, error) {
 	waits, askedAt := waitReporter{c: u.c}, time.Now()
 	for printed, warned := 0, ""; ; {
+		last := lineage.KeptLines(status.KeptState) // the command ends with these
 		for ; printed < len(status.Notes); printed++ {
-			u.c.say(status.Notes[printed])
+			if note := status.Notes[printed]; !slices.Contains(last, note) {
+				u.c.say(note)
+			}
 		}
 		if status.Ended() {
 			return status, nil

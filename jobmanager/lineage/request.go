@@ -219,6 +219,7 @@ func View(l *metapb.Lineage, u *metapb.Upgrade) *api.Upgrade {
 		RequestedAt: time.UnixMilli(u.RequestedAtMs).UTC(), BlueGreen: u.BlueGreen, OldJob: u.OldJob, NewJob: u.NewJob,
 		Job: l.JobId, Notes: append([]string{}, u.Notes...), KeptState: viewOfKept(u.KeptState, l.JobId),
 	}
+	v.Notes = append(v.Notes, KeptLines(v.KeptState)...) // the web UI shows only these
 	if u.Failure != "" {
 		v.Error = &api.Error{
 			Errors: []string{u.Failure}, Hints: append([]string{}, u.Hints...), Code: u.Code, Kind: u.FailureKind,
