@@ -162,7 +162,7 @@ func runAll(t *testing.T, adapters []adapter) {
 // notRun lists the folders and formats that have no adapter, each with the reason.
 var notRun = except(
 	because("it is JSON with options for the spelling of values", "JSONWith"),
-	because("it has neither a source nor a sink", "format", "handshake", "internal", "persisted"),
+	because("it has neither a source nor a sink", "format", "internal", "persisted"),
 	because("it is no store", "blob", "storetest"),
 	because("it converts one value and has no state, like JSON", "Text", "Bytes"),
 	because("it converts one value and uses the registry's client, like Avro", "Proto"))
