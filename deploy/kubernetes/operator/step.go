@@ -121,6 +121,8 @@ func (s observation) step() decision {
 		return s.stepInstalled()
 	case u.phase == absent && s.finished():
 		return s.stepFinished()
+	case u.phase == waiting && s.finishedDuringUpgrade(): // the cluster would refuse it
+		return decision{deleteUpgrade, reasonUpgrading, "the job has finished before its upgrade has begun"}
 	case u.phase == failed:
 		if c := meta.FindStatusCondition(w.Status.Conditions, degraded); u.problem == "" && c != nil &&
 			reason(c.Reason) == reasonUpgradeFailed {
