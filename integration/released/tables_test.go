@@ -38,12 +38,7 @@ func TestReleasedStoredTables(t *testing.T) {
 			c.AwaitSlots(0)
 			scheduled := map[string]string{} // by the name of the lineage
 			for _, l := range lineages {
-				j := c.AwaitJob(l.Job, "has its schedule", func(j *api.Job) bool { return j.Schedule != nil })
-				if j.Schedule.Kept != 1 || j.Schedule.IntervalMS != 5000 {
-					t.Fatalf("the schedule of %s is %+v", l.Name, j.Schedule)
-				}
-				scheduled[l.Name] = j.Schedule.Newest
-				c.Must("cancel", l.Job)
+				scheduled[l.Name] = endScheduled(c, l.Job)
 			}
 			c.TaskManagers[0].Start(t)
 			c.AwaitSlots(2)
@@ -62,6 +57,24 @@ func TestReleasedStoredTables(t *testing.T) {
 
 func tablesArchive(commit string) string {
 	return filepath.Join("testdata", commit[:7]+"-tables", "tables.tar.gz")
+}
+
+// endScheduled waits until a stored job has ended, and returns its only scheduled savepoint. The cluster
+// ends a job whose program is too old, and the test cancels any other.
+func endScheduled(c *harness.Cluster, id string) string {
+	c.T.Helper()
+	paths, err := filepath.Glob(filepath.Join(storedDir, "savepoints", "savepoint-"+id[:6]+"-scheduled-*"))
+	if err != nil || len(paths) != 1 {
+		c.T.Fatalf("job %s has the scheduled savepoints %q, %v", id, paths, err)
+	}
+	j := c.AwaitJob(id, "has its schedule, or is outdated", func(j *api.Job) bool { return j.Schedule != nil || j.Outdated })
+	if !j.Outdated {
+		if j.Schedule.Kept != 1 || j.Schedule.IntervalMS != 5000 || j.Schedule.Newest != paths[0] {
+			c.T.Fatalf("the schedule of job %s is %+v", id, j.Schedule)
+		}
+		c.Must("cancel", id)
+	}
+	return paths[0]
 }
 
 // checkManifests checks what `weir recover` reads from the stored manifests, and returns it.
