@@ -13,11 +13,12 @@ import (
 // Codec encodes values of type T as bytes and decodes them.
 type Codec[T any] interface {
 	// Append appends the encoding of v to dst. It allocates only memory for dst to grow
-	// and, if v contains maps, for sorting their keys.
+	// and, if v contains maps, for sorting their keys. It panics if v would not be the same
+	// after decoding, such as a map whose keys are times that are not in UTC.
 	Append(dst []byte, v T) []byte
 	// Decode decodes one value from the front of src and returns its length n in bytes. The
-	// value never refers to src. Its empty maps can be written to; those of DecodeBatch are
-	// nil. Errors are ErrShort or ErrMalformed.
+	// value never refers to src. Its nil maps become empty ones, which can be written to; those
+	// of DecodeBatch stay nil. Errors are ErrShort or ErrMalformed.
 	Decode(src []byte) (v T, n int, err error)
 	// AppendBatch appends the encodings of all vs.
 	AppendBatch(dst []byte, vs []T) []byte
@@ -53,25 +54,48 @@ var (
 func For[T any]() (Codec[T], error) { return In[T](nil) }
 
 // In is For with the registered types of a program. types may be nil.
-//
+func In[T any](types *Types) (Codec[T], error) { return newCodec[T](planner{types: types}, true) }
+
+// ForRecords is In for records that the runtime keeps in state. Its Decode leaves nil maps nil, so
+// that a function gets the same record whether it had to wait or not.
+func ForRecords[T any](types *Types) (Codec[T], error) {
+	return newCodec[T](planner{types: types}, false)
+}
+
+// Format1 is In for version 1 of the format, which stores neither the locations of times nor whether
+// an empty slice or map is nil. Snapshots have facts that are derived from that version and must not
+// change, such as checksums of values and the layout of windows.
+func Format1[T any](types *Types) (Codec[T], error) {
+	return newCodec[T](planner{types: types, format1: true}, true)
+}
+
 //go:noinline
-func In[T any](types *Types) (Codec[T], error) {
+func newCodec[T any](b planner, maps bool) (Codec[T], error) {
 	c := new(typedCodec[T])
-	if err := describe(&c.described, reflect.TypeFor[T](), types); err != nil {
+	if err := describe(&c.described, reflect.TypeFor[T](), b); err != nil {
 		return nil, err
 	}
+	c.maps = maps
 	return c, nil
 }
 
-func planOf(t reflect.Type, types *Types) (*plan, error) {
-	p, err := planner{path: typeName(t), types: types}.value(t)
+// Omits reports whether values of c have fields with the tag weir:"-". A copy of such a value in
+// memory differs from the decoded one.
+func Omits(c any) bool {
+	d, ok := c.(interface{ omits() bool })
+	return ok && d.omits()
+}
+
+func planOf(t reflect.Type, b planner) (*plan, error) {
+	b.path = typeName(t)
+	p, err := b.value(t)
 	if err != nil {
 		return nil, fmt.Errorf("codec of %v: %w", t, err)
 	}
 	return p, nil
 }
 
-// described is the part of a codec that needs no type parameter. It has only methods of Codec,
+// described is the part of a codec that needs no type parameter. It has few methods,
 // because jobs compile each promoted method for each type.
 type described struct {
 	plan    *plan
@@ -80,18 +104,23 @@ type described struct {
 	// memory means that values are copied as they are in memory. They have no padding and no
 	// pointers, and every byte pattern is valid. The host is little-endian.
 	memory bool
+	maps   bool // Decode makes nil maps empty
 	schema Schema
 	types  *Types
 }
 
-func describe(c *described, t reflect.Type, types *Types) error {
-	p, err := planOf(t, types)
+func describe(c *described, t reflect.Type, b planner) error {
+	p, err := planOf(t, b)
 	if err != nil {
 		return err
 	}
+	info := SchemaInfo{Format: FormatVersion, TypeName: typeName(t), Description: p.desc}
+	if b.format1 {
+		info.Format = 1
+	}
 	*c = described{
 		plan: p, encoder: p, size: int(t.Size()), memory: p.memory(t.Size()),
-		schema: encodeSchema(valueSchema, typeName(t), 0, p.desc), types: types,
+		schema: info.Schema(), types: b.types,
 	}
 	if c.memory {
 		c.encoder = &memoryEncoder{c.size}
@@ -108,6 +137,8 @@ func (c *described) From(writer Schema) (Mover, error) { return moverOf(writer, 
 // Fixed implements Codec.
 func (c *described) Fixed() int { return c.plan.fixed }
 
+func (c *described) omits() bool { return c.plan.omits }
+
 // typedCodec implements Codec. It passes the addresses of values to functions without type parameters.
 type typedCodec[T any] struct{ described }
 
@@ -121,7 +152,7 @@ func (c *typedCodec[T]) Decode(src []byte) (v T, n int, err error) {
 		copy(unsafe.Slice((*byte)(p), size), src[:size])
 		return v, size, nil
 	}
-	d := decoder{src: src, maps: true}
+	d := decoder{src: src, maps: c.maps}
 	if err := c.plan.decode((*decoder)(noescape(unsafe.Pointer(&d))), p); err != nil {
 		var zero T
 		return zero, 0, err

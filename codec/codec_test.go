@@ -299,7 +299,7 @@ func TestSchemaCompatibility(t *testing.T) {
 	if c, why := Compatible(a, b); c != Incompatible || !strings.Contains(why, "no field of the stored struct{Key") {
 		t.Errorf("different: %v %q", c, why)
 	}
-	if c, why := Compatible(encodeSchema(valueSchema, "x", 1, "d"), encodeSchema(valueSchema, "x", 2, "d")); c != Incompatible || !strings.Contains(why, "version 1") {
+	if c, why := Compatible(NewSchema("x", 1, "d"), NewSchema("x", 2, "d")); c != Incompatible || !strings.Contains(why, "version 1") {
 		t.Errorf("versions: %v %q", c, why)
 	}
 	type pair2 struct {

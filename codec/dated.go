@@ -17,7 +17,8 @@ func Dated[T any](c Codec[T], now func() int64) Codec[T] {
 	if err != nil {
 		panic(fmt.Sprintf("weir: BUG: codec of %T: %v", *new(T), err))
 	}
-	return &dated[T]{c, encodeSchema(valueSchema, info.TypeName, info.Version, layout.DatedPrefix+info.Description+")"), now}
+	info.Description = layout.DatedPrefix + info.Description + ")"
+	return &dated[T]{c, info.Schema(), now}
 }
 
 // DateOf returns the time of the dated value at the front of b, in ms since 1970.
@@ -87,7 +88,8 @@ func (c *dated[T]) From(writer Schema) (Mover, error) {
 		}
 		inner, dated := strings.CutPrefix(info.Description, layout.DatedPrefix)
 		if dated {
-			history[i] = encodeSchema(valueSchema, info.TypeName, info.Version, strings.TrimSuffix(inner, ")"))
+			info.Description = strings.TrimSuffix(inner, ")")
+			history[i] = info.Schema()
 		}
 		had, kept = had || dated && i == 0, kept && dated
 	}

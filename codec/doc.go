@@ -3,9 +3,12 @@
 //
 // Supported are bool, integers, floats, string, []byte, time.Time, pointers to protocol
 // buffers, and arrays, slices, maps, pointers and structs of supported types, named or not.
-// An unexported field is an error unless it is tagged weir:"-", because leaving it out
-// silently would lose data. Keys are scalars, string, []byte, time.Time, and arrays and
-// structs of keys.
+// A time keeps its location, and an empty slice or map stays different from nil. Any other
+// type is encoded by its own methods, if it has those of encoding.BinaryMarshaler, of
+// gob.GobEncoder or of encoding.TextMarshaler, and their inverse. Without them an unexported
+// field is an error unless it is tagged weir:"-", because leaving it out silently would lose
+// data. Keys are scalars, string, []byte, time.Time, and arrays and structs of keys. A time
+// in a key is only an instant.
 //
 // A program can change its types. Compatible decides from two schemas alone whether stored
 // values can be used, and Codec.From converts them one by one. Fields of structs are
@@ -29,8 +32,8 @@ package codec
 //
 // Invariants: equal keys have equal bytes and equal hashes, in every process and every
 // release. No encoded key is a prefix of another. The layouts in format.go never change
-// without a new FormatVersion (testdata/golden.v1.txt checks them).
+// without a new FormatVersion (the golden files in testdata check them).
 //
 // Read format.go first, then codec.go (the interface), plan.go and walk.go (values),
 // key.go and keyplan.go (keys), hash.go; schema.go, evolve.go, move.go and
-// history.go (evolution), types.go (named types).
+// history.go (evolution), types.go and marshal.go (types with codecs of their own).

@@ -100,9 +100,19 @@ func mantissa(l *layout.Type) int {
 // sameKind is from for two layouts of the same kind.
 func (e *evolution) sameKind(w, r *layout.Type, path string) (mover, *layout.Type, error) {
 	switch w.Kind {
-	case layout.Bool, layout.String, layout.Time:
-		e.noteType(w, r, path)
+	case layout.Bool, layout.String:
+		if e.noteType(w, r, path); w.Nilable() && !r.Nilable() {
+			return bytesToString{}, r, nil
+		}
 		return &copied{w}, r, nil
+	case layout.Time:
+		switch {
+		case w.Size == r.Size:
+			return &copied{w}, r, nil
+		case w.Size < r.Size:
+			e.note(path, "now keeps its location; stored times are in UTC")
+			return inUTC{}, r, nil
+		}
 	case layout.Int, layout.Uint, layout.Float:
 		switch e.noteType(w, r, path); {
 		case w.Size == r.Size:

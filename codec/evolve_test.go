@@ -175,7 +175,7 @@ func TestIncompatible(t *testing.T) {
 		{mustFor[was](t).Schema(), mustFor[both](t).Schema(), "field Q and another one of the program both were X"},
 		{mustFor[ab](t).Schema(), mustFor[was](t).Schema(), "no field of the stored struct{A string;B string} is in the program's struct{X string;Y string}"},
 		{mustKey[int32](t).Schema(), mustKey[int64](t).Schema(), "stored under keys int32, the program has int64: keys can't change"},
-		{encodeSchema(valueSchema, "x", 0, "struct{"), mustFor[int64](t).Schema(), "the stored schema of x"},
+		{NewSchema("x", 0, "struct{"), mustFor[int64](t).Schema(), "the stored schema of x"},
 	} {
 		got, why := Compatible(c.w, c.r)
 		if got != Incompatible || !strings.Contains(why, c.want) {
@@ -515,7 +515,7 @@ func messageSchema(t *testing.T, fields string) Schema {
 		t.Fatal(err)
 	}
 	var d protoreflect.MessageDescriptor = file.Messages().Get(0)
-	return encodeSchema(valueSchema, "Order", 0, protoDescription(d))
+	return NewSchema("Order", 0, protoDescription(d))
 }
 
 // FuzzLayout: no description and no value makes the mover panic, and the mover never reads
@@ -529,7 +529,7 @@ func FuzzLayout(f *testing.F) {
 	f.Add("[2147483648][2147483648]struct{}", "[2147483648][2147483648]struct{}", []byte{})
 	f.Add("struct{A<B,C int8}", "*", []byte{})
 	f.Fuzz(func(t *testing.T, writer, reader string, value []byte) {
-		w, r := encodeSchema(valueSchema, "w", 0, writer), encodeSchema(valueSchema, "r", 0, reader)
+		w, r := NewSchema("w", 0, writer), NewSchema("r", 0, reader)
 		c, why := Compatible(w, r)
 		if (c == AsIs) != (why == "") {
 			t.Errorf("%v because %q", c, why)

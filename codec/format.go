@@ -1,26 +1,35 @@
 package codec
 
-// The layouts, version 1. They are persisted: a change needs a new version.
+// The layouts, version 2. They are persisted: a change needs a new version.
 //
 // Values (Codec):
 //
 //	bool               1 byte, 0 or 1
 //	intN, uintN        N/8 bytes, little endian; int and uint are 8 bytes
 //	float32, float64   IEEE bits, little endian
-//	string, []byte     length as uvarint, then the bytes; a nil slice is length 0
-//	time.Time          8 bytes seconds since year 1 UTC + 4 bytes nanoseconds;
-//	                   the instant is kept, location and monotonic clock are not
+//	string             length as uvarint, then the bytes
+//	[]byte, []T        count, then the values
+//	map[K]V            count, then pairs key, value sorted by the bytes of the key;
+//	                   a time in a key is an instant
+//	count              uvarint; 0 is nil, and the two bytes 80 00 are empty but not nil
+//	instant            8 bytes seconds since year 1 UTC + 4 bytes nanoseconds
+//	time.Time          an instant, 3 bytes offset from UTC in seconds, 1 byte kind, and 12
+//	                   bytes for that kind. A name ends with zeros; a number has 2 bytes,
+//	                   and counts the lines of internal/base/zone/names.txt from 0
+//	                     0 UTC: zeros
+//	                     1 a fixed zone: its name
+//	                     2 a fixed zone: the number of its name
+//	                     3 rules: their number, and the location's name if it is another
+//	marshalled type    count, then the bytes of its own method; nil is the zero value
 //	[N]T               N values
-//	[]T                length as uvarint, then the values; nil is length 0
-//	map[K]V            length as uvarint, then pairs key, value sorted by the bytes
-//	                   of the key; nil is length 0. Of keys that are equal once
-//	                   decoded (one instant in two locations) the last stays
 //	*T                 1 byte: 0 nil, 1 followed by the value
 //	struct             its fields in order of declaration, without padding; embedded
 //	                   structs in place; fields tagged weir:"-" and named _ left out
 //
 // A uvarint has no padding: its last byte is 0 only if it is the only one. Named
 // types have the layout of their underlying type.
+//
+// In version 1 a time is only an instant, and a count is never 80 00.
 //
 // Keys (Key). They are self-delimiting, and their bytes sort in the order of the keys:
 //
@@ -40,7 +49,7 @@ package codec
 //
 // Schema (of values and keys):
 //
-//	byte               FormatVersion
+//	byte               version of the format; 1 for keys, which have not changed since
 //	byte               1 value, 2 key
 //	text               name of the Go type without its package, for display
 //	uvarint            version of a layout that is not described as below, else 0
@@ -48,13 +57,15 @@ package codec
 //
 // Description, which is used to compare layouts:
 //
-//	bool int8 … uint64 float32 float64 string bytes time    (int is int64, uint uint64)
+//	bool int8 … uint64 float32 float64 string bytes    (int is int64, uint uint64)
+//	time  time+zone            an instant; a time with its location
 //	[N]T  []T  map[K]V  *T
 //	struct{Name T;Name T}      fields of embedded structs in place; each name once
 //	struct{Name<Old,Older> T}  the field had other names, the most recent first
 //	@name/V(T)                 version V of a type registered with Struct; its layout is T
 //	@name/V(custom)            the same with a codec of the user's own (Custom): its bytes
 //	                           behind their length as uvarint
+//	@form:type/1(custom)       a marshalled type; form is binary, gob or text
 //	@name/V(T<U(T)><W(T)>)     it can also read versions U and W; only in schemas of readers
 //	dated(T)                   8 bytes ms since 1970, little endian: when the value was
 //	                           encoded; then T. Elements of lists that expire (Dated)
@@ -66,5 +77,8 @@ package codec
 // Two layouts are the same if they are equal without former names and readable
 // versions.
 
-// FormatVersion is the first byte of every Schema.
-const FormatVersion = 1
+// FormatVersion is the first byte of the Schema of values.
+const FormatVersion = 2
+
+// keyFormat is the first byte of the Schema of keys.
+const keyFormat = 1

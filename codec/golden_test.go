@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"flag"
 	"fmt"
+	"math/big"
+	"net/netip"
 	"os"
 	"reflect"
 	"strings"
@@ -11,14 +13,17 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/weirstream/weir/internal/base/zone"
 )
 
-var rewrite = flag.Bool("rewrite", false, "rewrite testdata/golden.v1.txt; only allowed before a release has persisted the layouts")
+var rewrite = flag.Bool("rewrite", false, "rewrite the golden file of the newest format; only allowed before a release has persisted the layouts")
 
 // golden collects lines of name and encoding, and checks that the encodings can be decoded.
 type golden struct {
-	t     *testing.T
-	lines []string
+	t      *testing.T
+	format int
+	lines  []string
 }
 
 func goldenValue[T any](g *golden, name string, v T) {
@@ -32,11 +37,23 @@ func goldenIn[T any](g *golden, types *Types, name string, v T) {
 	if err != nil {
 		g.t.Fatal(err)
 	}
-	enc := c.Append(nil, v)
-	if got, n, err := c.Decode(enc); err != nil || n != len(enc) || !reflect.DeepEqual(got, v) {
-		g.t.Errorf("%s: %x decodes to %v, %d bytes, %v, want %v", name, enc, got, n, err, v)
+	writer := c
+	if g.format == 1 {
+		writer, _ = Format1[T](types)
 	}
-	g.lines = append(g.lines, fmt.Sprintf("%s %x", name, enc), fmt.Sprintf("%s-schema %x", name, []byte(c.Schema())))
+	enc := writer.Append(nil, v)
+	read := enc
+	move, err := c.From(writer.Schema())
+	if move != nil {
+		read, _, err = move(nil, enc)
+	}
+	if err != nil {
+		g.t.Fatalf("%s: %v", name, err)
+	}
+	if got, err := Whole(c, read); err != nil || !reflect.DeepEqual(got, v) {
+		g.t.Errorf("%s: %x decodes to %v, %v, want %v", name, enc, got, err, v)
+	}
+	g.lines = append(g.lines, fmt.Sprintf("%s %x", name, enc), fmt.Sprintf("%s-schema %x", name, []byte(writer.Schema())))
 }
 
 func goldenKey[K any](g *golden, name string, v K) {
@@ -49,9 +66,39 @@ func goldenKey[K any](g *golden, name string, v K) {
 	g.lines = append(g.lines, fmt.Sprintf("key-%s %x hash %016x", name, enc, k.Hash(v)), fmt.Sprintf("key-%s-schema %x", name, []byte(k.Schema())))
 }
 
-// TestGolden checks that version 1 of all layouts never changes.
+// TestGolden checks that version 1 of all layouts never changes, and that today's codecs read it.
 func TestGolden(t *testing.T) {
-	g := &golden{t: t}
+	g := &golden{t: t, format: 1}
+	goldenValues(g)
+	goldenKeys(g)
+	goldenNamed(g)
+	g.compare("testdata/golden.v1.txt")
+}
+
+// TestGoldenFormat2 checks that version 2 of the layouts of values never changes.
+func TestGoldenFormat2(t *testing.T) {
+	g := &golden{t: t, format: 2}
+	goldenValues(g)
+	goldenNamed(g)
+	at := time.Date(2026, 3, 2, 0, 30, 0, 0, time.UTC)
+	local, _ := zone.Parse("Europe/Berlin Local")
+	goldenValue(g, "time-offset", at.In(time.FixedZone("", -3600)))
+	goldenValue(g, "time-fixed", at.In(time.FixedZone("Beijing Time", 8*3600)))
+	goldenValue(g, "time-fixed-listed", at.In(time.FixedZone("Asia/Shanghai", 8*3600)))
+	goldenValue(g, "time-rules", at.In(mustLoad(t, "America/New_York")))
+	goldenValue(g, "time-local", at.In(local))
+	goldenValue(g, "map-time", map[time.Time]time.Time{at: at})
+	goldenValue(g, "bytes-empty", []byte{})
+	goldenValue(g, "slice-empty", []string{})
+	goldenValue(g, "map-empty", map[string]bool{})
+	goldenValue(g, "binary", netip.MustParseAddr("192.0.2.1"))
+	goldenValue(g, "binary-zero", netip.Addr{})
+	goldenValue(g, "gob", big.NewInt(-258))
+	goldenValue(g, "text", label{"x"})
+	g.compare("testdata/golden.v2.txt")
+}
+
+func goldenValues(g *golden) {
 	at := time.Unix(10, 20).UTC()
 	goldenValue(g, "bool", true)
 	goldenValue(g, "int8", int8(-2))
@@ -93,9 +140,6 @@ func TestGolden(t *testing.T) {
 		Items: []pair{{7, -7}}, Counts: map[string]int64{"b": 2, "a": 1}, Next: &inner{At: at, Tags: []string{"x"}},
 		inner2: inner2{4},
 	})
-	goldenKeys(g)
-	goldenNamed(g)
-	g.compare("testdata/golden.v1.txt")
 }
 
 func goldenNamed(g *golden) {
@@ -145,7 +189,7 @@ func goldenKeys(g *golden) {
 func (g *golden) compare(file string) {
 	t := g.t
 	got := []byte(strings.Join(g.lines, "\n") + "\n")
-	if *rewrite {
+	if *rewrite && g.format == FormatVersion {
 		if err := os.WriteFile(file, got, 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"github.com/weirstream/weir/internal/base/zone"
 )
 
 // allocated returns the number of bytes that f allocates. Other goroutines count too, so
@@ -90,7 +92,7 @@ func TestMalformed(t *testing.T) {
 	}
 	_, _, err := mustFor[bool](t).Decode([]byte{2})
 	malformed("bool 2", err)
-	_, _, err = mustFor[time.Time](t).Decode(bytes.Repeat([]byte{0xff}, 12))
+	_, _, err = mustFor[time.Time](t).Decode(append(bytes.Repeat([]byte{0xff}, 12), make([]byte, zone.Size)...))
 	malformed("2^32 − 1 ns", err)
 	_, _, err = mustFor[*int8](t).Decode([]byte{2, 0})
 	malformed("pointer mark", err)
@@ -159,11 +161,7 @@ func FuzzSchema(f *testing.F) {
 		_ = Schema(b).String()
 		if info, err := Schema(b).Parse(); err == nil {
 			info.Fields()
-			kind := byte(valueSchema)
-			if info.Key {
-				kind = keySchema
-			}
-			if s := encodeSchema(kind, info.TypeName, info.Version, info.Description); !bytes.Equal(s, b) {
+			if s := info.Schema(); !bytes.Equal(s, b) {
 				t.Fatalf("schema %x encodes to %x", b, []byte(s))
 			}
 			if c, why := Compatible(b, b); c != AsIs || why != "" {

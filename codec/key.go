@@ -46,7 +46,7 @@ func ForKey[K any]() (Key[K], error) {
 	if p.minimum == 0 {
 		return nil, fmt.Errorf("key %v has no bytes: a key needs at least one", t)
 	}
-	schema := encodeSchema(keySchema, typeName(t), 0, p.desc)
+	schema := SchemaInfo{Format: keyFormat, Key: true, TypeName: typeName(t), Description: p.desc}.Schema()
 	switch t.Kind() {
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64, reflect.Int,
 		reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64, reflect.Uint:

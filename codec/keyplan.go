@@ -233,7 +233,7 @@ func keyPlanOf(t reflect.Type, path string) (*keyPlan, error) {
 		return &keyPlan{steps: []keyStep{{op: o}}, fixed: fixed, minimum: minSize, desc: desc}, nil
 	}
 	if t == timeType {
-		return one(keyTime, 12, "time")
+		return one(keyTime, layout.InstantSize, layout.Instant)
 	}
 	switch t.Kind() {
 	case reflect.Bool:
@@ -311,6 +311,10 @@ func keyStructPlan(t reflect.Type, path string) (*keyPlan, error) {
 		}
 		embedded := f.Anonymous && f.Type.Kind() == reflect.Struct && f.Type != timeType
 		if !f.IsExported() && !embedded || f.Tag.Get("weir") == "-" {
+			if marshalPlan(t) != nil || isTime(t) {
+				return nil, fmt.Errorf("%s has type %v, which cannot be (part of) a key: equal keys must have equal bytes; "+
+					"convert it to a string, a number, an array or a time.Time", path, t)
+			}
 			return nil, fmt.Errorf("%s.%s is not exported or left out: every field of a key counts, so export it and remove the tag", path, f.Name)
 		}
 		e, err := keyPlanOf(f.Type, path+"."+f.Name)

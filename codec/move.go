@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/weirstream/weir/internal/base/layout"
+	"github.com/weirstream/weir/internal/base/zone"
 )
 
 // mover reads a value of an older layout and appends it in the newer one. It checks lengths
@@ -34,13 +35,13 @@ func skip(d *decoder, l *layout.Type) error {
 	case layout.Array:
 		return skipMany(d, l.Size, l.Elem)
 	case layout.Slice:
-		n, err := d.length(l.Elem.MinSize())
+		n, _, err := d.count(l.Elem.MinSize())
 		if err != nil {
 			return err
 		}
 		return skipMany(d, n, l.Elem)
 	case layout.Map:
-		n, err := d.length(l.Key.MinSize() + l.Elem.MinSize())
+		n, _, err := d.count(l.Key.MinSize() + l.Elem.MinSize())
 		for range n {
 			if err = skip(d, l.Key); err == nil {
 				err = skip(d, l.Elem)
@@ -75,7 +76,7 @@ func skip(d *decoder, l *layout.Type) error {
 			return skip(d, l.Elem)
 		}
 	}
-	n, err := d.length(1) // a string, bytes, a protocol buffer, a custom value
+	n, _, err := d.count(1) // a string, bytes, a protocol buffer, a custom value
 	if err == nil {
 		d.pos += n
 	}
@@ -104,6 +105,26 @@ func mark(d *decoder) (there bool, err error) {
 		return false, fmt.Errorf("%w: mark of a pointer is %d at byte %d", ErrMalformed, b[0], d.pos-1)
 	}
 	return b[0] == 1, nil
+}
+
+// inUTC converts an instant to a time with a zone.
+type inUTC struct{}
+
+func (inUTC) move(d *decoder, dst []byte) ([]byte, error) {
+	b, err := d.take(layout.InstantSize)
+	return append(append(dst, b...), make([]byte, zone.Size)...), err
+}
+
+// bytesToString converts a []byte to a string, which has only one way to be empty.
+type bytesToString struct{}
+
+func (bytesToString) move(d *decoder, dst []byte) ([]byte, error) {
+	n, _, err := d.count(1)
+	if err != nil {
+		return dst, err
+	}
+	b, err := d.take(n)
+	return append(appendLength(dst, n), b...), err
 }
 
 // widen converts numbers to a wider type.
@@ -162,11 +183,11 @@ func (m *sliceMover) move(d *decoder, dst []byte) ([]byte, error) {
 	if m.key != nil {
 		minSize += m.key.MinSize()
 	}
-	n, err := d.length(minSize)
+	n, isNil, err := d.count(minSize)
 	if err != nil {
 		return dst, err
 	}
-	dst = appendLength(dst, n)
+	dst = appendCount(dst, n, isNil)
 	for range n {
 		if m.key != nil {
 			from := d.pos

@@ -1,8 +1,10 @@
 package codec
 
 import (
+	"errors"
 	"fmt"
 	"reflect"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +20,9 @@ type planner struct {
 	path  string
 	seen  []reflect.Type
 	types *Types // may be nil
+	// format1 makes the plan of format 1, which has neither zones nor empty slices and maps.
+	format1 bool
+	inKey   bool // the place is in the key of a map, where times are instants
 }
 
 func (b planner) at(s string) planner {
@@ -38,7 +43,7 @@ func (b planner) value(t reflect.Type) (*plan, error) {
 		return b.unnamed(t)
 	case n.custom != nil:
 		desc, err := n.description(b.types, layout.Custom)
-		return subPlan(n.custom, false, desc), err
+		return subPlan(n.custom, desc), err
 	}
 	p, err := b.unnamed(t)
 	if err != nil {
@@ -49,14 +54,32 @@ func (b planner) value(t reflect.Type) (*plan, error) {
 	return &named, err
 }
 
-// unnamed returns the plan of t as if it were not registered.
+// unnamed returns the plan of t as if it were not registered. The type's own methods for marshalling
+// come last, because they often serve people or other systems, and leave something out.
 func (b planner) unnamed(t reflect.Type) (*plan, error) {
+	p, err := b.reflected(t)
+	if err != nil {
+		if m := marshalPlan(t); m != nil {
+			return m, nil
+		}
+	}
+	return p, err
+}
+
+// isTime reports whether t is time.Time, or is declared as it.
+func isTime(t reflect.Type) bool { return t.Kind() == reflect.Struct && t.ConvertibleTo(timeType) }
+
+// reflected returns the plan that encodes t by its parts.
+func (b planner) reflected(t reflect.Type) (*plan, error) {
 	if slices.Contains(b.seen, t) {
-		return nil, b.fail(t, "which contains itself; recursive types have no codec")
+		return nil, b.fail(t, "which contains itself; recursive types have no codec, unless you register one with codec.Custom")
 	}
 	b.seen = append(slices.Clip(b.seen), t)
-	if t == timeType {
-		return onePlan(opTime, 12, "time"), nil
+	switch {
+	case isTime(t) && (b.format1 || b.inKey):
+		return onePlan(opInstant, layout.InstantSize, layout.Instant), nil
+	case isTime(t):
+		return onePlan(opTime, timeSize, layout.ZonedTime), nil
 	}
 	switch t.Kind() {
 	case reflect.Bool:
@@ -70,10 +93,14 @@ func (b planner) unnamed(t reflect.Type) (*plan, error) {
 		p.strings = true
 		return p, nil
 	case reflect.Slice:
-		if t.Elem().Kind() == reflect.Uint8 {
-			return onePlan(opBytes, 0, "bytes"), nil
+		if t.Elem().Kind() != reflect.Uint8 {
+			return b.slice(t)
 		}
-		return b.slice(t)
+		p := onePlan(opBytes, 0, "bytes")
+		if b.format1 {
+			p.steps[0].n = 1
+		}
+		return p, nil
 	case reflect.Array:
 		return b.array(t)
 	case reflect.Map:
@@ -86,7 +113,7 @@ func (b planner) unnamed(t reflect.Type) (*plan, error) {
 	case reflect.Struct:
 		return b.structure(t)
 	}
-	return nil, b.fail(t, "which has no codec; use a concrete data type, or keep it out of records and state")
+	return nil, b.fail(t, "which has no codec; use a concrete data type, register one with codec.Custom, or keep it out of records and state")
 }
 
 // onePlan returns a plan with a single step. fixed is 0 if the encoding starts with a
@@ -117,7 +144,7 @@ func (b planner) array(t reflect.Type) (*plan, error) {
 		return nil, err
 	}
 	n, size := t.Len(), t.Elem().Size()
-	p := &plan{fixed: n * e.fixed, minimum: n * e.minimum, strings: e.strings, desc: fmt.Sprintf("[%d]%s", n, e.desc)}
+	p := &plan{fixed: n * e.fixed, minimum: n * e.minimum, strings: e.strings, omits: e.omits, desc: fmt.Sprintf("[%d]%s", n, e.desc)}
 	switch {
 	case n == 0 || len(e.steps) == 0:
 	case e.memory(size):
@@ -140,8 +167,8 @@ func (b planner) slice(t reflect.Type) (*plan, error) {
 	if e.minimum == 0 {
 		return nil, b.fail(t, "a slice of values that take no bytes; use a count")
 	}
-	w := &sliceWalker{elem: e, typ: t, size: t.Elem().Size(), memory: e.memory(t.Elem().Size())}
-	return subPlan(w, e.strings, "[]"+e.desc), nil
+	w := &sliceWalker{elem: e, typ: t, size: t.Elem().Size(), memory: e.memory(t.Elem().Size()), format1: b.format1}
+	return subPlan(w, "[]"+e.desc, e), nil
 }
 
 func (b planner) pointer(t reflect.Type) (*plan, error) {
@@ -149,11 +176,13 @@ func (b planner) pointer(t reflect.Type) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	return subPlan(&pointerWalker{e, t.Elem()}, e.strings, "*"+e.desc), nil
+	return subPlan(&pointerWalker{onHeap(e), t.Elem()}, "*"+e.desc, e), nil
 }
 
 func (b planner) mapping(t reflect.Type) (*plan, error) {
-	k, err := b.at("{key}").value(t.Key())
+	keys := b.at("{key}")
+	keys.inKey = true
+	k, err := keys.value(t.Key())
 	if err != nil {
 		return nil, err
 	}
@@ -167,21 +196,43 @@ func (b planner) mapping(t reflect.Type) (*plan, error) {
 	if k.minimum == 0 {
 		return nil, b.fail(t, "a map with keys that take no bytes")
 	}
-	return subPlan(&mapWalker{k, e, t}, k.strings || e.strings, "map["+k.desc+"]"+e.desc), nil
+	w := &mapWalker{key: k, elem: e, typ: t, format1: b.format1}
+	if !b.format1 {
+		w.unstable = unstable(k)
+	}
+	return subPlan(w, "map["+k.desc+"]"+e.desc, k, e), nil
 }
 
-func subPlan(w walker, hasStrings bool, desc string) *plan {
+// unstable returns the reason why a map's key with the plan k may be another one after decoding, or nil.
+func unstable(k *plan) error {
+	l, _ := layout.Parse(k.desc) // plans have valid descriptions
+	switch {
+	case l.Contains(func(l *layout.Type) bool { return l.Kind == layout.Time }):
+		return errors.New("it has a time that is not in UTC, and Go tells such keys apart by the address of their location, " +
+			"so the entry would not be found again; write t.UTC() or t.Unix() in the key")
+	case l.Contains(func(l *layout.Type) bool { return l.Kind == layout.Named && l.Elem == nil }):
+		return errors.New("its codec.Custom decodes it to another key, so the entry would not be found again; correct that codec")
+	}
+	return nil
+}
+
+// subPlan returns the plan whose only step is w. parts are the plans that w uses.
+func subPlan(w walker, desc string, parts ...*plan) *plan {
 	p := onePlan(opSub, 0, desc)
-	p.steps[0].sub, p.strings = w, hasStrings
+	p.steps[0].sub = w
+	for _, e := range parts {
+		p.strings, p.omits = p.strings || e.strings, p.omits || e.omits
+	}
 	return p
 }
 
 func (b planner) structure(t reflect.Type) (*plan, error) {
-	p := &plan{}
+	p := &plan{flat: true}
 	varies := false
 	for i := range t.NumField() {
 		f := t.Field(i)
 		if f.Tag.Get("weir") == "-" || f.Name == "_" {
+			p.omits = p.omits || f.Name != "_"
 			continue
 		}
 		fb := b.at("." + f.Name)
@@ -191,7 +242,7 @@ func (b planner) structure(t reflect.Type) (*plan, error) {
 		}
 		embedded := f.Anonymous && f.Type.Kind() == reflect.Struct && f.Type != timeType
 		if !f.IsExported() && !embedded {
-			return nil, fb.fail(f.Type, "and is not exported: it would be lost; export it, or tag it `weir:\"-\"` to leave it out")
+			return nil, b.unexported(t, f)
 		}
 		e, err := fb.value(f.Type)
 		if err != nil {
@@ -204,7 +255,7 @@ func (b planner) structure(t reflect.Type) (*plan, error) {
 		switch {
 		case embedded && b.types.of(f.Type) != nil:
 			return nil, fb.fail(f.Type, "which is embedded but registered as a type of its own; give the field a name")
-		case embedded:
+		case embedded && e.flat:
 			p.fields = append(p.fields, e.fields...)
 		default:
 			p.fields = append(p.fields, name+" "+e.desc)
@@ -216,6 +267,17 @@ func (b planner) structure(t reflect.Type) (*plan, error) {
 	var err error
 	p.desc, err = structDescription(b.path, p.fields)
 	return p, err
+}
+
+// unexported returns the error for the field f of the struct t. Users can change only their own types.
+func (b planner) unexported(t reflect.Type, f reflect.StructField) error {
+	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Path != "" &&
+		f.PkgPath != "main" && !strings.HasPrefix(strings.TrimSuffix(f.PkgPath, "_test")+"/", info.Main.Path+"/") {
+		return b.fail(t, "which has unexported fields, and no methods such as MarshalBinary and UnmarshalBinary; "+
+			"register a codec for it with codec.Custom, or tag the field `weir:\"-\"` to leave it out")
+	}
+	return b.at("."+f.Name).fail(f.Type, "and is not exported: it would be lost; export it, tag it `weir:\"-\"` to leave it out, "+
+		"or register a codec for "+typeName(t)+" with codec.Custom")
 }
 
 // fieldName returns the name of a field in a description: its name in Go or the one in its

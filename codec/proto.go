@@ -21,7 +21,7 @@ var protoType = reflect.TypeFor[proto.Message]()
 func protoPlan(t reflect.Type) *plan {
 	w := &protoWalker{t.Elem()}
 	d := w.message(reflect.New(t.Elem()).UnsafePointer()).ProtoReflect().Descriptor()
-	return subPlan(w, false, protoDescription(d))
+	return subPlan(w, protoDescription(d))
 }
 
 // protoDescription lists the fields of a message by number, with their kinds on the wire.

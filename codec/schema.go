@@ -24,22 +24,27 @@ const (
 // those of the type. layout is a text that must change whenever the layout does.
 // SchemaInfo.Fields understands texts of the form struct{Name type;Name type}.
 func NewSchema(name string, version uint64, layout string) Schema {
-	return encodeSchema(valueSchema, name, version, layout)
-}
-
-func encodeSchema(kind byte, name string, version uint64, desc string) Schema {
-	s := []byte{FormatVersion, kind}
-	s = append(binary.AppendUvarint(s, uint64(len(name))), name...)
-	s = binary.AppendUvarint(s, version)
-	return append(binary.AppendUvarint(s, uint64(len(desc))), desc...)
+	return SchemaInfo{Format: FormatVersion, TypeName: name, Version: version, Description: layout}.Schema()
 }
 
 // SchemaInfo is a decoded Schema.
 type SchemaInfo struct {
+	Format      byte // version of the format, from 1 to FormatVersion
 	Key         bool
 	TypeName    string // Go name of the type, without its package
 	Version     uint64 // given by the user's codec; 0 for codecs made by reflection
 	Description string // canonical text of the layout, such as struct{ID uint64;Name string}
+}
+
+// Schema is the inverse of Schema.Parse.
+func (i SchemaInfo) Schema() Schema {
+	s := []byte{i.Format, valueSchema}
+	if i.Key {
+		s[1] = keySchema
+	}
+	s = append(binary.AppendUvarint(s, uint64(len(i.TypeName))), i.TypeName...)
+	s = binary.AppendUvarint(s, i.Version)
+	return append(binary.AppendUvarint(s, uint64(len(i.Description))), i.Description...)
 }
 
 // Parse decodes s.
@@ -47,14 +52,14 @@ func (s Schema) Parse() (SchemaInfo, error) {
 	if len(s) < 2 {
 		return SchemaInfo{}, fmt.Errorf("schema of %d bytes: %w", len(s), ErrShort)
 	}
-	if s[0] != FormatVersion {
-		return SchemaInfo{}, fmt.Errorf("schema has format version %d, this program knows %d: %w", s[0], FormatVersion, ErrMalformed)
+	if s[0] < 1 || s[0] > FormatVersion {
+		return SchemaInfo{}, fmt.Errorf("schema has format version %d, this program knows 1 to %d: %w", s[0], FormatVersion, ErrMalformed)
 	}
 	if s[1] != valueSchema && s[1] != keySchema {
 		return SchemaInfo{}, fmt.Errorf("schema kind %d: %w", s[1], ErrMalformed)
 	}
 	d := decoder{src: s, pos: 2}
-	info := SchemaInfo{Key: s[1] == keySchema}
+	info := SchemaInfo{Format: s[0], Key: s[1] == keySchema}
 	var err error
 	if info.TypeName, err = d.string(); err != nil {
 		return SchemaInfo{}, fmt.Errorf("type name of schema: %w", err)
@@ -224,7 +229,10 @@ func convert(writer, reader Schema, types *Types, reverse bool) (e evolution, m 
 	switch {
 	case w.Key != r.Key:
 		return e, nil, cannot("", "one is the schema of a key, the other of a value")
+	case w.Format > r.Format:
+		return e, nil, cannot("", "stored in format %d of values, and the program reads only format %d: build it with a newer release of Weir", w.Format, r.Format)
 	case w.Description == r.Description && w.Version == r.Version && len(history) == 1:
+		e.noteFormat(w, r)
 		return e, nil, nil
 	case w.Version != r.Version:
 		return e, nil, cannot("", "stored as version %d of %s, the program has version %d", w.Version, w.TypeName, r.Version)
@@ -251,10 +259,22 @@ func convert(writer, reader Schema, types *Types, reverse bool) (e evolution, m 
 		steps, note = append(steps, m), fmt.Sprintf("the fields of %s have another order", r.TypeName)
 	}
 	if len(steps) == 0 {
+		e.noteFormat(w, r)
 		return e, nil, nil
 	}
 	if len(e.notes) == 0 {
 		e.notes = []string{note}
 	}
 	return e, &chain{steps: steps}, nil
+}
+
+// noteFormat notes that the reader can write values which the writer's format does not have. Stored
+// values need no conversion, but the state needs the new schema, which older programs then refuse.
+func (e *evolution) noteFormat(w, r SchemaInfo) {
+	if w.Format == r.Format {
+		return
+	}
+	if l, _ := layout.Parse(r.Description); l.Contains((*layout.Type).Nilable) {
+		e.note("", "empty slices and maps are now stored as such")
+	}
 }

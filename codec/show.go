@@ -99,6 +99,10 @@ func show(l *layout.Type, v any) any {
 			s[i] = ShownField{name, p.Value}
 		}
 		return s
+	case []any:
+		if x == nil {
+			return []any{}
+		}
 	case string:
 		if !utf8.ValidString(x) {
 			return []byte(x)
@@ -106,6 +110,8 @@ func show(l *layout.Type, v any) any {
 	case []byte:
 		if l.Kind != layout.String {
 			return hex.EncodeToString(x)
+		} else if x == nil {
+			return []byte{}
 		}
 	case float32:
 		return show(l, float64(x))
@@ -114,7 +120,9 @@ func show(l *layout.Type, v any) any {
 			return strconv.FormatFloat(x, 'g', -1, 64)
 		}
 	case time.Time:
-		if y := x.Year(); y < 0 || y > 9999 { // such a time has no form in JSON
+		if _, offset := x.Zone(); offset%60 != 0 || max(offset, -offset) >= 24*3600 { // RFC 3339 has no such offsets
+			return show(l, x.UTC())
+		} else if y := x.Year(); y < 0 || y > 9999 { // such a time has no form in JSON
 			return fmt.Sprintf("%d.%09d s after the start of year 1", x.Unix()+secondsToYear1, x.Nanosecond())
 		}
 	}

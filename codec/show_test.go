@@ -99,7 +99,7 @@ func TestShowForms(t *testing.T) {
 		{value("struct{A bool}"), "02", "field A: malformed value: bool 2", ErrMalformed},
 		{value("*int8"), "0200", "malformed value: mark of a pointer is 2 at byte 0", ErrMalformed},
 		{value("time"), "000000000000000000ca9a3b", "malformed value: 1000000000 nanoseconds", ErrMalformed},
-		{value("[]int8"), "8000", "malformed value: length at byte 0 is padded", ErrMalformed},
+		{value("[]int8"), "8100", "malformed value: length at byte 0 is padded", ErrMalformed},
 		{value("[]int16"), "ffffffff0f00", "input ends inside a value: length 4294967295 at byte 0, 1 bytes left", ErrShort},
 		{value("[2000000000]int16"), "000000", "input ends inside a value: 2 bytes wanted at byte 2 of 3", ErrShort},
 		{value("[4194304][4194304]struct{}"), "", "malformed value: 4194304 values without bytes", ErrMalformed},

@@ -153,6 +153,9 @@ func Custom[T any](name string, version uint64, c Coder[T], olds ...Upgrade[T]) 
 	return &declared[T]{name: name, version: version, coder: c, custom: true, ups: olds}
 }
 
+// notInNames has the characters that the name of a type in a description can't have.
+const notInNames = "/()<>{}; \n"
+
 // declared implements Type.
 type declared[T any] struct {
 	name    string
@@ -164,7 +167,7 @@ type declared[T any] struct {
 
 func (d *declared[T]) named() (*namedType, error) {
 	n := &namedType{t: reflect.TypeFor[T](), name: d.name, version: d.version}
-	if d.name == "" || strings.ContainsAny(d.name, "/()<>{}; \n") {
+	if d.name == "" || strings.ContainsAny(d.name, notInNames) {
 		return nil, fmt.Errorf("type %v can't be named %q: a name has none of / ( ) < > { } ; and no space", n.t, d.name)
 	}
 	if d.version == 0 {
@@ -196,7 +199,7 @@ func Up[O, T any](from uint64, f func(O) T) Upgrade[T] {
 		if reflect.TypeFor[O]() == reflect.TypeFor[T]() {
 			return nil, fmt.Errorf("codec.Up from %v to itself: give the older version a type of its own", reflect.TypeFor[O]())
 		}
-		old, err := planOf(reflect.TypeFor[O](), t)
+		old, err := planOf(reflect.TypeFor[O](), planner{types: t})
 		if err != nil {
 			return nil, err
 		}

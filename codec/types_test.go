@@ -139,12 +139,12 @@ func TestMemoryIsCopiedOnlyWhereItIsTheEncoding(t *testing.T) {
 	}
 }
 
-// TestTimeKeepsTheInstant: a time keeps its instant, but not its location.
-func TestTimeKeepsTheInstant(t *testing.T) {
+// TestKeysAreInstants: a time keeps its location in a value, but not in a key.
+func TestKeysAreInstants(t *testing.T) {
 	c := mustFor[time.Time](t)
 	there := time.Date(2024, 5, 6, 7, 8, 9, 10, time.FixedZone("there", 7200))
 	got, _, err := c.Decode(c.Append(nil, there))
-	if err != nil || !got.Equal(there) || got.Location() != time.UTC {
+	if err != nil || got.String() != there.String() {
 		t.Errorf("%v came back as %v, %v", there, got, err)
 	}
 	k := mustKey[time.Time](t)

@@ -6,6 +6,9 @@ import (
 	"slices"
 	"time"
 	"unsafe"
+
+	"github.com/weirstream/weir/internal/base/layout"
+	"github.com/weirstream/weir/internal/base/zone"
 )
 
 // plan describes how to encode values of one type. It is made once for each type. Its steps
@@ -17,13 +20,15 @@ type plan struct {
 	strings bool     // values contain strings: those of a batch share one copy of the input
 	desc    string   // canonical description, for the schema
 	fields  []string // of a struct: its described fields, with those of embedded structs in place
+	flat    bool     // it is the plan of a struct that is encoded field by field
+	omits   bool     // values have fields that are left out
 }
 
 // step encodes the part of a value at one offset.
 type step struct {
 	op  op
 	off uintptr
-	n   int    // opCopy: bytes
+	n   int    // opCopy: bytes; opBytes: 1 if an empty slice is written as nil
 	sub walker // opSub
 }
 
@@ -31,14 +36,15 @@ type step struct {
 type op uint8
 
 const (
-	opCopy8  op = iota // 8 bytes, copied from memory
-	opCopy4            // 4 bytes
-	opCopy             // n bytes
-	opBool             // a byte that is 0 or 1
-	opString           // length and bytes
-	opBytes            // the same, of a slice
-	opTime             // seconds and nanoseconds
-	opSub              // a walker of its own: long arrays, slices, maps, pointers
+	opCopy8   op = iota // 8 bytes, copied from memory
+	opCopy4             // 4 bytes
+	opCopy              // n bytes
+	opBool              // a byte that is 0 or 1
+	opString            // length and bytes
+	opBytes             // the same, of a slice
+	opTime              // seconds, nanoseconds and zone
+	opInstant           // seconds and nanoseconds
+	opSub               // a walker of its own: long arrays, slices, maps, pointers
 )
 
 // walker encodes parts for which one step is not enough.
@@ -63,7 +69,7 @@ func (p *plan) add(off uintptr, e *plan) {
 		}
 		p.steps = append(p.steps, s)
 	}
-	p.strings = p.strings || e.strings
+	p.strings, p.omits = p.strings || e.strings, p.omits || e.omits
 }
 
 func copyStep(off uintptr, n int) step {
@@ -113,11 +119,11 @@ func (p *plan) append(dst []byte, v unsafe.Pointer) []byte {
 			dst = append(appendLength(dst, len(text)), text...)
 		case opBytes:
 			b := *(*[]byte)(q)
-			dst = append(appendLength(dst, len(b)), b...)
+			dst = append(appendCount(dst, len(b), b == nil || s.n == 1), b...)
 		case opTime:
-			t := (*time.Time)(q)
-			dst = binary.LittleEndian.AppendUint64(dst, uint64(t.Unix()+secondsToYear1))
-			dst = binary.LittleEndian.AppendUint32(dst, uint32(t.Nanosecond()))
+			dst = appendTime(dst, *(*time.Time)(q))
+		case opInstant:
+			dst = appendInstant(dst, *(*time.Time)(q))
 		case opSub:
 			dst = s.sub.append(dst, q)
 		}
@@ -130,6 +136,43 @@ func appendLength(dst []byte, n int) []byte {
 		return append(dst, byte(n))
 	}
 	return binary.AppendUvarint(dst, uint64(n))
+}
+
+// appendCount appends the length of a slice or map.
+func appendCount(dst []byte, n int, isNil bool) []byte {
+	if n == 0 && !isNil {
+		return append(dst, layout.Empty...)
+	}
+	return appendLength(dst, n)
+}
+
+func appendInstant(dst []byte, t time.Time) []byte {
+	dst = binary.LittleEndian.AppendUint64(dst, uint64(t.Unix()+secondsToYear1))
+	return binary.LittleEndian.AppendUint32(dst, uint32(t.Nanosecond()))
+}
+
+func appendTime(dst []byte, t time.Time) []byte {
+	var z zone.Zone
+	if t.Location() != time.UTC {
+		var err error
+		if z, err = zone.Of(t); err != nil {
+			refuse("a time", err)
+		}
+	}
+	at := len(dst)
+	dst = slices.Grow(dst, timeSize)[:at+timeSize]
+	appendInstant(dst[:at], t)
+	*(*zone.Zone)(dst[at+layout.InstantSize:]) = z
+	return dst
+}
+
+// timeSize is the length of a time with its zone, in bytes.
+const timeSize = layout.InstantSize + zone.Size
+
+// refuse ends the encoding of a value that would not be the same after decoding. Append has no error to
+// return, so it panics; the subtask reports that as its failure, with the operator and the key.
+func refuse(what string, why error) {
+	panic(fmt.Errorf("%s %w: %w", what, layout.ErrUnencodable, why))
 }
 
 func (p *plan) decode(d *decoder, v unsafe.Pointer) error {
@@ -185,22 +228,25 @@ func (s *step) decodeRare(d *decoder, q unsafe.Pointer) error {
 		}
 		*(*bool)(q) = b[0] == 1
 	case opBytes:
-		n, err := d.length(1)
+		n, isNil, err := d.count(1)
 		if err != nil {
 			return err
 		}
-		*(*[]byte)(q) = fresh(d.src[d.pos : d.pos+n])
+		if *(*[]byte)(q) = nil; !isNil {
+			*(*[]byte)(q) = slices.Clone(d.src[d.pos : d.pos+n])
+		}
 		d.pos += n
-	case opTime:
-		b, err := d.take(12)
+	case opTime, opInstant:
+		size := timeSize
+		if s.op == opInstant {
+			size = layout.InstantSize
+		}
+		b, err := d.take(size)
 		if err != nil {
 			return err
 		}
-		ns := binary.LittleEndian.Uint32(b[8:])
-		if ns >= 1e9 {
-			return fmt.Errorf("%w: %d nanoseconds at byte %d", ErrMalformed, ns, d.pos-4)
-		}
-		*(*time.Time)(q) = instant(int64(binary.LittleEndian.Uint64(b)), ns)
+		*(*time.Time)(q), err = layout.DecodeTime(int64(binary.LittleEndian.Uint64(b)), binary.LittleEndian.Uint32(b[8:]), b[layout.InstantSize:])
+		return err
 	case opSub:
 		return s.sub.decode(d, q)
 	default:
@@ -236,7 +282,7 @@ type decoder struct {
 	src  []byte
 	text string
 	pos  int
-	maps bool // make empty maps; else they are nil
+	maps bool // nil maps become empty ones
 }
 
 func (d *decoder) left() int { return len(d.src) - d.pos }
@@ -275,6 +321,16 @@ func (d *decoder) length(minimum int) (int, error) {
 		return 0, fmt.Errorf("%w: length %d at byte %d, %d bytes left", ErrShort, n, d.pos-k, d.left())
 	}
 	return int(n), nil
+}
+
+// count is length for a slice or a map.
+func (d *decoder) count(minimum int) (n int, isNil bool, err error) {
+	if b := d.src[d.pos:]; len(b) >= len(layout.Empty) && string(b[:len(layout.Empty)]) == layout.Empty {
+		d.pos += len(layout.Empty)
+		return 0, false, nil
+	}
+	n, err = d.length(minimum)
+	return n, n == 0, err
 }
 
 // cut returns the next n bytes as a string. The caller has checked that they exist.

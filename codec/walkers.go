@@ -33,10 +33,11 @@ func (w *arrayWalker) decode(d *decoder, v unsafe.Pointer) error {
 
 // sliceWalker encodes a slice with elements other than bytes.
 type sliceWalker struct {
-	elem   *plan
-	typ    reflect.Type
-	size   uintptr
-	memory bool
+	elem    *plan
+	typ     reflect.Type
+	size    uintptr
+	memory  bool
+	format1 bool // an empty slice is written as nil
 }
 
 // sliceHeader is the memory layout of a slice.
@@ -47,7 +48,7 @@ type sliceHeader struct {
 
 func (w *sliceWalker) append(dst []byte, v unsafe.Pointer) []byte {
 	s := (*sliceHeader)(v)
-	dst = appendLength(dst, s.len)
+	dst = appendCount(dst, s.len, s.data == nil || w.format1)
 	if w.memory {
 		return append(dst, unsafe.Slice((*byte)(s.data), uintptr(s.len)*w.size)...)
 	}
@@ -63,12 +64,15 @@ func (w *sliceWalker) append(dst []byte, v unsafe.Pointer) []byte {
 const firstElements = 64
 
 func (w *sliceWalker) decode(d *decoder, v unsafe.Pointer) error {
-	n, err := d.length(w.elem.minimum)
-	if err != nil {
+	n, isNil, err := d.count(w.elem.minimum)
+	switch {
+	case err != nil:
 		return err
-	}
-	if n == 0 {
+	case isNil:
 		*(*sliceHeader)(v) = sliceHeader{}
+		return nil
+	case n == 0:
+		*(*[]struct{})(v) = []struct{}{} // an empty slice is the same for all types
 		return nil
 	}
 	if w.memory {
@@ -138,12 +142,15 @@ func (w *pointerWalker) decode(d *decoder, v unsafe.Pointer) error {
 type mapWalker struct {
 	key, elem *plan
 	typ       reflect.Type
+	format1   bool // an empty map is written as nil
+	// unstable is the reason why a key may be another one after decoding, or nil if none can.
+	unstable error
 }
 
 func (w *mapWalker) append(dst []byte, v unsafe.Pointer) []byte {
 	kept := *(*unsafe.Pointer)(v) // reflect gets the address of this copy, not of the value
 	m := reflect.NewAt(w.typ, unsafe.Pointer(&kept)).Elem()
-	dst = appendLength(dst, m.Len())
+	dst = appendCount(dst, m.Len(), kept == nil || w.format1)
 	if m.Len() == 0 {
 		return dst
 	}
@@ -152,13 +159,20 @@ func (w *mapWalker) append(dst []byte, v unsafe.Pointer) []byte {
 		spans    = make([]span, 0, m.Len())
 		pairs    []byte
 		key, val = reflect.New(w.typ.Key()), reflect.New(w.typ.Elem())
+		decoded  reflect.Value
 	)
+	if w.unstable != nil {
+		decoded = reflect.New(w.typ.Key())
+	}
 	for it := m.MapRange(); it.Next(); {
 		key.Elem().SetIterKey(it)
 		val.Elem().SetIterValue(it)
 		from := len(pairs)
 		pairs = w.key.append(pairs, key.UnsafePointer())
 		value := len(pairs)
+		if w.unstable != nil {
+			w.check(key.Elem(), decoded, pairs[from:])
+		}
 		pairs = w.elem.append(pairs, val.UnsafePointer())
 		spans = append(spans, span{from, value, len(pairs)})
 	}
@@ -174,12 +188,23 @@ func (w *mapWalker) append(dst []byte, v unsafe.Pointer) []byte {
 	return dst
 }
 
+// check refuses a key that the decoded map would not have. The program would then add it again, and
+// two entries would have one encoding. decoded points to scratch memory for a key.
+func (w *mapWalker) check(key, decoded reflect.Value, encoded []byte) {
+	d := decoder{src: encoded}
+	err := w.key.decode((*decoder)(noescape(unsafe.Pointer(&d))), decoded.UnsafePointer())
+	if err == nil && (decoded.Elem().Equal(key) || !key.Equal(key)) { // a key with a NaN is never found
+		return
+	}
+	refuse(fmt.Sprintf("a key of a %v", w.typ), w.unstable)
+}
+
 func (w *mapWalker) decode(d *decoder, v unsafe.Pointer) error {
-	n, err := d.length(w.key.minimum + w.elem.minimum)
+	n, isNil, err := d.count(w.key.minimum + w.elem.minimum)
 	if err != nil {
 		return err
 	}
-	if n == 0 && !d.maps {
+	if isNil && !d.maps {
 		*(*unsafe.Pointer)(v) = nil
 		return nil
 	}

@@ -1,6 +1,10 @@
 package operator
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/weirstream/weir/internal/base/layout"
+)
 
 // fatalError is the error that Fatal returns.
 type fatalError struct{ error }
@@ -17,9 +21,10 @@ func Fatal(err error) error {
 	return &fatalError{err}
 }
 
-// IsFatal reports whether err or one of its causes was marked by Fatal.
+// IsFatal reports whether err or one of its causes was marked by Fatal, or is about a value that can't
+// be encoded.
 func IsFatal(err error) bool {
-	return errors.As(err, new(*fatalError))
+	return errors.As(err, new(*fatalError)) || errors.Is(err, layout.ErrUnencodable)
 }
 
 // Refused returns the error for a refusal by another system, such as a wrong password or a missing

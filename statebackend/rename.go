@@ -37,7 +37,8 @@ func inherit(stored, program codec.Schema, reverse bool) (codec.Schema, layout.R
 	if err != nil {
 		return program, layout.Renames{}
 	}
-	return codec.NewSchema(info.TypeName, info.Version, r.Description()), renames
+	info.Description = r.Description()
+	return info.Schema(), renames
 }
 
 // parse returns the layout of a schema of values, or nil if it has none.

@@ -32,7 +32,7 @@ const policy = `
 	# Log files of limited size: daemons write and read them, and workers log in the same format.
 	NONE < internal/base/logfile < taskmanager, jobmanager, cmd/weir, weir;
 	# The layouts of values, for those who encode or decode them without their Go types.
-	NONE < internal/base/layout < codec;
+	NONE < internal/base/zone < internal/base/layout < codec;
 	NONE < stream, codec, internal/base/loop, statebackend/objstore;
 	stream < proto/metapb < proto/weirpb;
 	# The texts that earlier releases have stored are parsed where they enter.

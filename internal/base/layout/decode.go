@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/weirstream/weir/internal/base/zone"
 )
 
 // Errors of decoding.
@@ -14,6 +16,10 @@ var (
 	ErrShort     = errors.New("input ends inside a value")
 	ErrMalformed = errors.New("malformed value")
 )
+
+// ErrUnencodable is wrapped by the panic of a codec that is given a value which would not be the same
+// after decoding. A restart does not help.
+var ErrUnencodable = errors.New("can't be stored or sent")
 
 // MaxEmpty limits the number of zero-size elements in a value, which the size of the input does not
 // bound.
@@ -24,6 +30,7 @@ const MaxEmpty = 1 << 22
 // The result is a bool, int64, uint64, float32, float64, string, []byte, time.Time, []any, MapValue,
 // StructValue without names, or nil for a nil pointer. It shares no memory with src. Arrays of
 // bytes, protocol buffers and values with a custom codec are []byte. A dated value loses its date.
+// A nil slice or map is a nil []byte, []any or MapValue.
 //
 // Each part that is not nil is replaced by what render returns for it, inner parts first. Pointers,
 // dates and registered names are not parts of their own. After an error, v is incomplete.
@@ -84,6 +91,9 @@ func (d *decoder) structure(l *Type) (_ any, err error) {
 }
 
 func (d *decoder) list(l *Type) ([]any, error) {
+	if d.takeNil(l) {
+		return nil, nil
+	}
 	n, err := d.count(l, l.Elem.MinSize())
 	all := make([]any, 0, min(n, len(d.src)-d.pos)) // the length of an array has not been checked
 	for range n {
@@ -97,6 +107,9 @@ func (d *decoder) list(l *Type) ([]any, error) {
 }
 
 func (d *decoder) mapping(l *Type) (MapValue, error) {
+	if d.takeNil(l) {
+		return nil, nil
+	}
 	n, err := d.count(l, l.Key.MinSize()+l.Elem.MinSize())
 	m := make(MapValue, n)
 	for i := 0; i < n && err == nil; i++ {
@@ -113,6 +126,8 @@ func (d *decoder) bytes(l *Type) (_ any, err error) {
 	if d.key && l.Kind == String {
 		b, n, err = Unescape(d.src[d.pos:])
 		d.pos += n
+	} else if d.takeNil(l) {
+		return b, nil
 	} else if n, err = d.count(l, 1); err == nil {
 		b, err = d.take(n)
 	}
@@ -120,6 +135,15 @@ func (d *decoder) bytes(l *Type) (_ any, err error) {
 		return string(b), err
 	}
 	return append([]byte{}, b...), err
+}
+
+// takeNil reads a nil slice or map, or a custom value without bytes, and reports whether one was next.
+func (d *decoder) takeNil(l *Type) bool {
+	if (l.Nilable() || l.Kind == Named) && d.pos < len(d.src) && d.src[d.pos] == 0 {
+		d.pos++
+		return true
+	}
+	return false
 }
 
 // scalar decodes a value of fixed width.
@@ -144,11 +168,7 @@ func (d *decoder) scalar(l *Type) (any, error) {
 	case Int:
 		return int64(u^sign) - int64(sign), nil
 	case Time:
-		ns := d.word(b[8:])
-		if ns >= 1e9 {
-			return nil, fmt.Errorf("%w: %d nanoseconds", ErrMalformed, ns)
-		}
-		return time.Unix(int64(u)+time.Time{}.Unix(), int64(ns)).UTC(), nil
+		return DecodeTime(int64(u), uint32(d.word(b[8:InstantSize])), b[InstantSize:])
 	case Float:
 		f32, f64 := math.Float32frombits(uint32(u)), math.Float64frombits(u)
 		if d.key && (u == sign || size == 4 && f32 != f32 && u != 0x7fc00000 || f64 != f64 && u != 0x7ff8000000000000) {
@@ -159,6 +179,23 @@ func (d *decoder) scalar(l *Type) (any, error) {
 		return f64, nil
 	}
 	return u, nil
+}
+
+// DecodeTime returns the time that is seconds and ns after the start of year 1. in is its zone.Zone, or
+// empty for UTC.
+func DecodeTime(seconds int64, ns uint32, in []byte) (time.Time, error) {
+	if ns >= 1e9 {
+		return time.Time{}, fmt.Errorf("%w: %d nanoseconds", ErrMalformed, ns)
+	}
+	t := time.Unix(seconds+time.Time{}.Unix(), int64(ns)).UTC()
+	if len(in) == 0 || zone.Zone(in) == (zone.Zone{}) {
+		return t, nil
+	}
+	t, err := zone.Zone(in).In(t)
+	if err != nil {
+		return time.Time{}, fmt.Errorf("%w: %w", ErrMalformed, err)
+	}
+	return t, nil
 }
 
 // word returns b as an unsigned integer, which is big endian in keys and little endian in values.
@@ -189,6 +226,7 @@ func (d *decoder) count(l *Type, size int) (int, error) {
 			return 0, fmt.Errorf("%w: 1 bytes wanted at byte %d of %d", ErrShort, d.pos, len(d.src))
 		case w < 0:
 			return 0, fmt.Errorf("%w: length at byte %d is longer than 64 bits", ErrMalformed, d.pos)
+		case string(d.src[d.pos:d.pos+w]) == Empty && (l.Nilable() || l.Kind == Named):
 		case w > 1 && d.src[d.pos+w-1] == 0:
 			return 0, fmt.Errorf("%w: length at byte %d is padded", ErrMalformed, d.pos)
 		}

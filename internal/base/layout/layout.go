@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/weirstream/weir/internal/base/zone"
 )
 
 // Type is a parsed description.
@@ -74,8 +76,22 @@ var scalars = map[string]Type{
 	"int8": {Kind: Int, Size: 1}, "int16": {Kind: Int, Size: 2}, "int32": {Kind: Int, Size: 4}, "int64": {Kind: Int, Size: 8},
 	"uint8": {Kind: Uint, Size: 1}, "uint16": {Kind: Uint, Size: 2}, "uint32": {Kind: Uint, Size: 4}, "uint64": {Kind: Uint, Size: 8},
 	"float32": {Kind: Float, Size: 4}, "float64": {Kind: Float, Size: 8},
-	"string": {Kind: String}, "bytes": {Kind: String}, "time": {Kind: Time, Size: 12},
+	"string": {Kind: String}, "bytes": {Kind: String},
+	Instant: {Kind: Time, Size: InstantSize}, ZonedTime: {Kind: Time, Size: InstantSize + zone.Size},
 }
+
+// Layouts of times. Keys, the keys of maps, and values of format 1 have instants.
+const (
+	Instant   = "time"
+	ZonedTime = "time+zone" // an instant, then a zone.Zone
+)
+
+// InstantSize is the length of an Instant in bytes.
+const InstantSize = 12
+
+// Empty takes the place of the length of a slice or map that is empty but not nil, from format 2 on.
+// As a uvarint it is padded, so no value of format 1 has it.
+const Empty = "\x80\x00"
 
 // Custom is the layout in the description of a type with a codec of its own.
 const Custom = "custom"
@@ -177,7 +193,7 @@ func (p *parser) layout(depth int) (*Type, error) {
 		return l, err
 	}
 	from := p.at
-	for p.at < len(p.text) && (p.text[p.at] >= 'a' && p.text[p.at] <= 'z' || p.text[p.at] >= '0' && p.text[p.at] <= '9') {
+	for p.at < len(p.text) && (p.text[p.at] >= 'a' && p.text[p.at] <= 'z' || p.text[p.at] >= '0' && p.text[p.at] <= '9' || p.text[p.at] == '+') {
 		p.at++
 	}
 	name := p.text[from:p.at]
@@ -350,6 +366,15 @@ func (p *parser) proto() (*Type, error) {
 	return l, nil
 }
 
+// Nilable reports whether l is a slice or a map.
+func (l *Type) Nilable() bool { return l.Kind == Slice || l.Kind == Map || l.Text == "bytes" }
+
+// Contains reports whether is returns true for l or for one of its parts.
+func (l *Type) Contains(is func(*Type) bool) bool {
+	return l != nil && (is(l) || l.Key.Contains(is) || l.Elem.Contains(is) ||
+		slices.ContainsFunc(l.Fields, func(f Field) bool { return f.Type.Contains(is) }))
+}
+
 // MinSize returns the length of the shortest value in bytes.
 func (l *Type) MinSize() int {
 	switch l.Kind {
@@ -398,5 +423,5 @@ func AppendZero(dst []byte, l *Type) []byte {
 			return AppendZero(dst, l.Elem)
 		}
 	}
-	return append(dst, 0) // an empty string, slice or map, a nil pointer, a custom value of no bytes
+	return append(dst, 0) // an empty string, a nil slice, map or pointer, a custom value of no bytes
 }
