@@ -28,6 +28,9 @@ type Encoder struct {
 	Now int64
 	// Complete requires values to have exactly the fields of the layout.
 	Complete bool
+	// KeepsEmpty reports whether an empty slice or map with the layout l stays different from nil,
+	// which it can't in format 1 of values. With Complete, a null is then nil.
+	KeepsEmpty func(l *layout.Type) bool
 	// ZeroInKeys encodes a null in a key as the zero value, because keys can't have pointers. The
 	// caller must find the keys that become equal, except those of a Map.
 	ZeroInKeys bool
@@ -71,12 +74,19 @@ func NewEncoder(s codec.Schema) (*Encoder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("type %s has a codec of its own: %w", info.TypeName, err)
 	}
-	return EncoderOf(l, info.Key), nil
+	e := EncoderOf(l, info.Key)
+	if info.Format > 1 {
+		e.KeepsEmpty = (*layout.Type).Nilable
+	}
+	return e, nil
 }
 
 // EncoderOf returns an encoder for values with the layout l, or for keys.
 func EncoderOf(l *layout.Type, key bool) *Encoder {
-	return &Encoder{root: newNode(l, ""), key: key, dropped: map[string]bool{}, added: map[string]bool{}, lost: map[Loss]bool{}}
+	return &Encoder{
+		KeepsEmpty: func(*layout.Type) bool { return false },
+		root:       newNode(l, ""), key: key, dropped: map[string]bool{}, added: map[string]bool{}, lost: map[Loss]bool{},
+	}
 }
 
 func newNode(l *layout.Type, path string) *node {
@@ -165,7 +175,7 @@ func (e *Encoder) append(dst []byte, n *node, v any) ([]byte, error) {
 	switch {
 	case n.Kind == layout.Dated:
 		return e.append(binary.LittleEndian.AppendUint64(dst, uint64(at)), n.elem, v)
-	case v == nil && (n.Kind == layout.Pointer || n.Kind == layout.Proto):
+	case v == nil && (n.Kind == layout.Pointer || n.Kind == layout.Proto || e.Complete && e.KeepsEmpty(n.Type)):
 		return append(dst, 0), nil
 	case v == nil && e.inKey && e.ZeroInKeys:
 		e.lose(n, lostNull)
@@ -225,6 +235,14 @@ func mismatch(n *node, cause Cause, v any) error {
 	return n.problem(cause, "%s does not fit into %.60s", Quote(v), n.Text)
 }
 
+// appendCount appends the length of a slice or a map that is not nil.
+func (e *Encoder) appendCount(dst []byte, n *node, length int) []byte {
+	if length == 0 && e.KeepsEmpty(n.Type) {
+		return append(dst, layout.Empty...)
+	}
+	return binary.AppendUvarint(dst, uint64(length))
+}
+
 func (e *Encoder) list(dst []byte, n *node, v any) ([]byte, error) {
 	var all []any
 	switch x := v.(type) {
@@ -254,7 +272,7 @@ func (e *Encoder) list(dst []byte, n *node, v any) ([]byte, error) {
 		return dst, mismatch(n, WrongType, v)
 	}
 	if n.Kind == layout.Slice {
-		dst = binary.AppendUvarint(dst, uint64(len(all)))
+		dst = e.appendCount(dst, n, len(all))
 	} else if len(all) != n.Size {
 		return dst, mismatch(n, WrongValue, v)
 	}
@@ -301,7 +319,7 @@ func (e *Encoder) mapping(dst []byte, n *node, v any) ([]byte, error) {
 	}
 	compare := func(x, y span) int { return bytes.Compare(b[x.key:x.value], b[y.key:y.value]) }
 	slices.SortStableFunc(spans, compare)
-	dst = binary.AppendUvarint(dst, uint64(len(spans)))
+	dst = e.appendCount(dst, n, len(spans))
 	for i, s := range spans {
 		if i > 0 && compare(spans[i-1], s) == 0 {
 			return dst, n.problem(WrongValue, "the keys %s and %s of a map become equal",

@@ -2,6 +2,7 @@ package dynamic
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/hex"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/base/layout"
+	"github.com/weirstream/weir/internal/base/zone"
 )
 
 // Number is a number as JSON writes it.
@@ -277,16 +279,31 @@ func coerceMap(l *layout.Type, v any) any {
 }
 
 // ParseTime parses a time in the form of RFC 3339 or of SQL, or a date. Without a zone it is in
-// UTC. digits is the number of digits that are written for fractions of a second.
+// UTC. A location may follow; see CutLocation. digits is the number of digits that are written for
+// fractions of a second.
 func ParseTime(s string) (t time.Time, digits int, ok bool) {
+	s, loc := CutLocation(s)
 	if i := strings.IndexAny(s, ".,"); i >= 0 {
 		digits = len(s) - i - 1 - len(strings.TrimLeft(s[i+1:], "0123456789"))
 	}
 	s = strings.Replace(s, " ", "T", 1)
 	for _, form := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04:05Z07", time.DateOnly} {
-		if t, err := time.Parse(form, s); err == nil {
-			return t, digits, digits <= 9
+		// time.Parse would return the local zone for this host's offset.
+		if t, err := time.ParseInLocation(form, s, cmp.Or(loc, time.UTC)); err == nil {
+			return t.In(cmp.Or(loc, t.Location())), digits, digits <= 9
 		}
 	}
 	return t, 0, false
+}
+
+// CutLocation removes a location in brackets from the end of a time, as in RFC 9557:
+// 2026-03-01T23:30:00Z[Europe/Berlin]. loc is nil if there is no valid one.
+func CutLocation(s string) (rest string, loc *time.Location) {
+	rest, text, _ := strings.Cut(s, "[")
+	if text, closed := strings.CutSuffix(text, "]"); closed {
+		if loc, err := zone.Parse(text); err == nil {
+			return rest, loc
+		}
+	}
+	return s, nil
 }

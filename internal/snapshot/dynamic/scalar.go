@@ -10,6 +10,7 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/base/layout"
+	"github.com/weirstream/weir/internal/base/zone"
 )
 
 // scalarCodec encodes a Go type as a value or as a key.
@@ -52,7 +53,8 @@ func (e *Encoder) scalar(dst []byte, n *node, v any) ([]byte, error) {
 		if n.Kind != layout.Time {
 			break
 		}
-		if v = x.Time; x.Zone != "Z" && x.Zone != "UTC" {
+		t, exact := x.located()
+		if v = t; !exact || n.Text == layout.Instant && t.Location() != time.UTC {
 			e.lose(n, lostZone)
 		}
 	}
@@ -73,17 +75,29 @@ func (e *Encoder) scalar(dst []byte, n *node, v any) ([]byte, error) {
 			return float32s.append(dst, float32(f), e.key), nil
 		}
 	case layout.String:
-		if s, ok := asString(v, n.Text == "bytes"); ok {
+		if s, ok := asString(v, n.Text == "bytes"); ok && n.Nilable() && !e.key {
+			return append(e.appendCount(dst, n, len(s)), s...), nil
+		} else if ok {
 			return texts.append(dst, s, e.key), nil
 		}
 	case layout.Time:
 		if t, ok := v.(time.Time); ok {
-			return times.append(dst, t, e.key), nil
+			return e.time(dst, n, t)
 		}
 	default:
 		return dst, n.errorf("only the program can encode %.60s", n.Text)
 	}
 	return dst, mismatch(n, causeOf(v, n.Kind), v)
+}
+
+func (e *Encoder) time(dst []byte, n *node, t time.Time) ([]byte, error) {
+	if n.Text == layout.Instant {
+		return times.append(dst, t.UTC(), e.key)[:len(dst)+layout.InstantSize], nil
+	}
+	if _, err := zone.Of(t); err != nil {
+		return dst, n.problem(WrongValue, "%v", err)
+	}
+	return times.append(dst, t, false), nil
 }
 
 // causeOf tells why v does not fit into a scalar of that kind.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/base/layout"
+	"github.com/weirstream/weir/internal/base/zone"
 )
 
 // Structs and maps, which layout.Decode also returns.
@@ -59,6 +60,23 @@ func (z Zoned) String() string {
 		return text
 	}
 	return text + "[" + z.Zone + "]"
+}
+
+// located returns z as a time with its location. If this host's rules for the zone are unknown or give
+// another offset, the time has only its offset, and exact is false.
+func (z Zoned) located() (t time.Time, exact bool) {
+	if z.Zone == "Z" || z.Zone == "UTC" {
+		return z.Time.UTC(), true
+	}
+	loc, err := zone.Parse(z.Zone)
+	if err != nil {
+		return z.Time, false
+	}
+	_, want := z.Time.Zone()
+	if _, offset := z.Time.In(loc).Zone(); offset != want {
+		return z.Time, false
+	}
+	return z.Time.In(loc), true
 }
 
 // Char is a UTF-16 code unit.

@@ -66,6 +66,8 @@ type table struct {
 	*state
 	columns []column
 	leaves  map[*layout.Type]*leaf
+	lists   map[*layout.Type]string // the paths of the slices and maps
+	nulls   []string                // as Table.Nulls
 	// undated leaves out the times of the elements of a list with a TTL.
 	undated bool
 	// unlisted is set when a table without a manifest entry is imported. zoneless is set when the
@@ -74,9 +76,9 @@ type table struct {
 	id                 []byte // scratch buffer of the method identity
 }
 
-// newTable returns the table of a state. times is a value of Table.Times.
-func newTable(s *state, times string) (*table, error) {
-	t := &table{state: s, leaves: map[*layout.Type]*leaf{}, undated: times == "" && s.TTL}
+// newTable returns the table of a state. times and nulls are as in Table.
+func newTable(s *state, times string, nulls []string) (*table, error) {
+	t := &table{state: s, leaves: map[*layout.Type]*leaf{}, lists: map[*layout.Type]string{}, nulls: nulls, undated: times == "" && s.TTL}
 	key, mapKey, value, err := s.layouts()
 	if err != nil {
 		return nil, refuse("%v can't be written as columns: %w", s, err)
@@ -236,18 +238,30 @@ func uniqueName(name string, taken []string) string {
 	return free
 }
 
+// nullable reports whether l is a slice or a map whose cells are null if it is nil.
+func (t *table) nullable(l *layout.Type) bool {
+	if len(t.nulls) == 0 {
+		return false
+	}
+	path, ok := t.lists[l]
+	return ok && slices.Contains(t.nulls, path)
+}
+
 // plain returns a layout with the same encoding as l that uses only the types that both formats
 // support: leaves, lists, maps, non-empty structs, and pointers to these. path identifies l in
 // messages.
 func (t *table) plain(l *layout.Type, path string) *layout.Type {
 	p := *l
+	if l.Nilable() {
+		t.lists[&p] = path
+	}
 	switch {
 	case l.MinSize() == 0:
 		p = layout.Type{Kind: layout.Struct, Text: nothingText}
 	case l.Kind == layout.Named && l.Elem != nil:
 		return t.plain(l.Elem, path)
 	case l.Kind == layout.Named:
-		p = *scalar("bytes")
+		return t.plain(scalar("bytes"), path)
 	case l.Kind == layout.Proto:
 		return t.plain(scalar("*bytes"), path)
 	case l.Kind == layout.Dated && t.undated:
@@ -265,7 +279,7 @@ func (t *table) plain(l *layout.Type, path string) *layout.Type {
 		}
 		return layout.StructOf(p.Fields)
 	case l.Kind == layout.Pointer:
-		if p.Elem = t.plain(l.Elem, path); p.Elem.Kind == layout.Pointer { // a cell has only one kind of null
+		if p.Elem = t.plain(l.Elem, path); p.Elem.Kind == layout.Pointer || t.nullable(p.Elem) { // a cell has only one kind of null
 			p.Elem = layout.StructOf([]layout.Field{{Name: valueColumn, Type: p.Elem}})
 		}
 		return &p

@@ -214,14 +214,16 @@ func (x *exporter) writeTable(sc *scan, meta Table) error {
 	if sc.TTL {
 		sc.times = allTimes
 	}
-	t, err := newTable(sc.state, sc.times)
+	t, err := newTable(sc.state, sc.times, nil)
 	for err == nil {
 		switch meta.Rows, err = x.write(t, sc, meta.File); {
-		case errors.Is(err, errForms):
+		case errors.Is(err, errForms) && len(sc.nulls) == len(t.nulls):
 			err = nil
 		case errors.Is(err, errTimes):
 			sc.times = someTimes
-			t, err = newTable(sc.state, sc.times)
+			fallthrough
+		case errors.Is(err, errForms):
+			t, err = newTable(sc.state, sc.times, sc.nulls)
 		case err == nil:
 			if meta.Times, meta.Windows = sc.times, sc.windows; meta.Rows > 0 || !sc.isOlder {
 				x.manifest.Tables = append(x.manifest.Tables, t.addColumns(meta))
@@ -235,13 +237,16 @@ func (x *exporter) writeTable(sc *scan, meta Table) error {
 // addColumns adds the columns to a table's manifest entry, together with the details of their
 // encoding that an import needs.
 func (t *table) addColumns(meta Table) Table {
-	meta.Columns, meta.Digits = t.names(), map[string]int{}
+	meta.Columns, meta.Nulls, meta.Digits, meta.Zones = t.names(), t.nulls, map[string]int{}, map[string]string{}
 	for l, f := range t.leaves {
 		if f.form(l) == asNumber {
 			meta.Numbers = append(meta.Numbers, f.path)
 		}
 		if f.binary {
 			meta.Binary = append(meta.Binary, f.path)
+		}
+		if f.zone != nil && *f.zone != "" && !f.mixed {
+			meta.Zones[f.path] = *f.zone
 		}
 		if f.digits > 0 {
 			meta.Digits[f.path] = f.digits
@@ -270,7 +275,7 @@ func (x *exporter) write(t *table, sc *scan, file string) (rows int64, _ error) 
 	}
 	defer out.Abort()
 	w := map[Format]func(*table, io.Writer) rowWriter{Parquet: newParquetWriter, JSONLines: newJSONWriter}[x.format](t, out)
-	d, cells := &decoder{leaves: t.leaves}, make([]any, len(t.columns))
+	d, cells := &decoder{leaves: t.leaves, lists: t.lists, nulls: t.nulls}, make([]any, len(t.columns))
 	sc.windows = 0
 	err = sc.entries(x.ctx, func(e entry) error {
 		size := len(e[keyPart]) + len(e[valuePart])
@@ -285,7 +290,7 @@ func (x *exporter) write(t *table, sc *scan, file string) (rows int64, _ error) 
 		}
 		return nil
 	})
-	if err == nil && d.changed {
+	if sc.nulls = d.nulls; err == nil && d.changed {
 		err = errForms
 	}
 	if err != nil || rows == 0 && sc.isOlder {
@@ -339,9 +344,10 @@ type scan struct {
 	*state
 	movers  []map[uint64]codec.Mover
 	older   []uint32
-	isOlder bool   // the table holds the values of one older schema
-	times   string // as Table.Times
-	windows uint64 // as Table.Windows
+	isOlder bool     // the table holds the values of one older schema
+	times   string   // as Table.Times
+	nulls   []string // as Table.Nulls
+	windows uint64   // as Table.Windows
 
 	value, time []byte
 }

@@ -57,6 +57,12 @@ type Table struct {
 	Numbers []string `json:"numbers,omitempty"`
 	// Digits maps the path of a time field to the number of fractional digits that its values need.
 	Digits map[string]int `json:"digits,omitempty"`
+	// Zones maps the path of a time field to the location that all of its values have, apart from the
+	// zero time, as the text of a zone.Zone. UTC is left out.
+	Zones map[string]string `json:"zones,omitempty"`
+	// Nulls lists the paths of the slices and maps that have empty values, so that nil is written as
+	// null. Elsewhere nil is written as empty.
+	Nulls []string `json:"nulls,omitempty"`
 	// Windows is a checksum of linked state: the sum of table.identity over all rows. It does not
 	// depend on the order of the rows.
 	Windows uint64 `json:"windows,omitempty,string"`

@@ -37,10 +37,10 @@ func (w *jsonWriter) write(cells []any, _ int) error {
 func (w *jsonWriter) close() error { return w.w.Flush() }
 
 func (w *jsonWriter) append(b []byte, l *layout.Type, v any) []byte {
-	if l.Kind == layout.Pointer {
-		if l = l.Elem; v == nil {
-			return append(b, "null"...)
-		}
+	if _, isNil := lengthOf(v); v == nil || isNil && w.t.nullable(l) {
+		return append(b, "null"...)
+	} else if l.Kind == layout.Pointer {
+		l = l.Elem
 	}
 	switch v := v.(type) {
 	case []any:
@@ -77,7 +77,8 @@ func (w *jsonWriter) append(b []byte, l *layout.Type, v any) []byte {
 	case float64:
 		return appendFloat(b, v, 64)
 	case time.Time:
-		return append(appendTime(append(b, '"'), v), '"')
+		w.escape = appendTime(w.escape[:0], v, w.t.leaves[l].form(l))
+		return quote(b, w.escape)
 	case string:
 		if w.t.leaves[l].binary {
 			return w.append(b, l, []byte(v))

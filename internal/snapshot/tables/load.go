@@ -147,16 +147,19 @@ func (r *rows) prepare(names []string) (err error) {
 	if meta.Times != "" || r.in.meta == nil && r.in.TTL && dynamic.IndexOf(writtenColumn, names) >= 0 {
 		times = someTimes // any row may have null
 	}
-	if r.table, err = newTable(r.in.state, times); err != nil {
+	if r.table, err = newTable(r.in.state, times, meta.Nulls); err != nil {
 		return err
 	}
 	r.unlisted, r.zoneless = r.in.meta == nil, r.in.meta != nil || !r.seed
 	for _, f := range r.leaves {
 		f.binary, f.noDate = slices.Contains(meta.Binary, f.path), slices.Contains(meta.Numbers, f.path)
+		if in, ok := meta.Zones[f.path]; ok {
+			f.zone = &in
+		}
 	}
 	for _, c := range r.columns {
 		e := dynamic.EncoderOf(c.l, r.Keyed() && c.part <= mapKeyPart)
-		e.Complete, e.Adapt, e.Now = true, r.adapt, r.now
+		e.Complete, e.Adapt, e.KeepsEmpty, e.Now = true, r.adapt, r.nullable, r.now
 		r.encoders = append(r.encoders, e)
 	}
 	return nil

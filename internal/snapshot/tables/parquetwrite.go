@@ -27,6 +27,7 @@ type parquetWriter struct {
 type shredder struct {
 	l          *layout.Type
 	form       form
+	nullable   bool        // see table.nullable
 	parts      []*shredder // fields; the element; or key and value
 	first, end int
 }
@@ -41,7 +42,7 @@ func newParquetWriter(t *table, out io.Writer) rowWriter {
 }
 
 func (w *parquetWriter) plan(t *table, l *layout.Type) (s *shredder, node parquet.Node) {
-	s = &shredder{l: l, first: len(w.values)}
+	s = &shredder{l: l, nullable: t.nullable(l), first: len(w.values)}
 	part := func(l *layout.Type) parquet.Node {
 		p, node := w.plan(t, l)
 		s.parts = append(s.parts, p)
@@ -65,7 +66,9 @@ func (w *parquetWriter) plan(t *table, l *layout.Type) (s *shredder, node parque
 	default:
 		node = parquet.List(part(l.Elem))
 	}
-	s.end = len(w.values)
+	if s.end = len(w.values); s.nullable {
+		node = parquet.Optional(node)
+	}
 	return s, node
 }
 
@@ -89,7 +92,7 @@ func leafNode(l *layout.Type, f form) parquet.Node {
 		return parquet.Leaf(parquet.FloatType)
 	case l.Kind == layout.Float:
 		return parquet.Leaf(parquet.DoubleType)
-	case f == asText || l.Text == "string" && f == usual:
+	case f == asText || f == withZone || l.Text == "string" && f == usual:
 		return parquet.String()
 	}
 	return parquet.Leaf(parquet.ByteArrayType)
@@ -122,8 +125,12 @@ type levels struct{ repetition, definition, depth int }
 func (w *parquetWriter) shred(s *shredder, v any, at levels) {
 	all, _ := v.([]any)
 	pairs, _ := v.(dynamic.Map)
+	_, isNil := lengthOf(v)
+	if s.nullable && !isNil {
+		at.definition++
+	}
 	switch n := len(all) + len(pairs); {
-	case s.parts == nil:
+	case s.parts == nil && !(s.nullable && isNil):
 		w.values[s.first] = append(w.values[s.first], s.value(v).Level(at.repetition, at.definition, s.first))
 	case s.l.Kind == layout.Pointer && v != nil:
 		at.definition++
@@ -174,7 +181,7 @@ func (s *shredder) value(v any) parquet.Value {
 		case asMicros:
 			return parquet.Int64Value(v.UnixMicro())
 		}
-		return parquet.ByteArrayValue(appendTime(nil, v))
+		return parquet.ByteArrayValue(appendTime(nil, v, s.form))
 	}
 	return parquet.ByteArrayValue(v.([]byte))
 }

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/weirstream/weir/internal/base/layout"
+	"github.com/weirstream/weir/internal/base/zone"
 	"github.com/weirstream/weir/internal/snapshot/dynamic"
 )
 
@@ -24,6 +26,9 @@ type leaf struct {
 	far    bool // some time does not fit into an int64 of nanoseconds
 	noDate bool // some time is outside of the years 1 to 9999
 	seen   bool // at least one time was read; set only by an import
+	// zone is the location of all times but the zero time, as text; nil if there was no such time.
+	zone  *string
+	mixed bool // the times have several locations, so each is written with its own
 }
 
 // form is the representation of a leaf in a file, for layouts that have more than one.
@@ -35,6 +40,7 @@ const (
 	asNumber      // a time in ms
 	asMicros      // a time; usually it has nanoseconds
 	asText        // a time
+	withZone      // a time as text, followed by its location
 )
 
 func (f *leaf) form(l *layout.Type) form {
@@ -43,6 +49,8 @@ func (f *leaf) form(l *layout.Type) form {
 		return asBytes
 	case l.Text == millisText && f.noDate:
 		return asNumber
+	case f.mixed:
+		return withZone
 	case l.Kind != layout.Time || !f.far:
 		return usual
 	case f.digits <= 6 && !f.noDate:
@@ -71,6 +79,12 @@ func (f *leaf) note(l *layout.Type, v any) bool {
 			f.digits = 3
 		}
 	case time.Time:
+		if in := zoneOf(v); in != "" || !v.IsZero() {
+			if f.zone == nil {
+				f.zone = new(in)
+			}
+			f.mixed = f.mixed || in != *f.zone || v.IsZero()
+		}
 		s, digits := v.Unix(), 0
 		for ns := v.Nanosecond(); ns != 0; ns = ns % 1e6 * 1000 {
 			digits += 3
@@ -80,11 +94,19 @@ func (f *leaf) note(l *layout.Type, v any) bool {
 	return f.form(l) != was
 }
 
+// zoneOf returns the location of a decoded time as text.
+func zoneOf(t time.Time) string {
+	z, _ := zone.Of(t) // it was encoded before
+	return z.String()
+}
+
 // decoder decodes cells. A cell is a result of layout.Decode, except that a struct is a []any of its
 // fields.
 type decoder struct {
-	leaves  map[*layout.Type]*leaf // nil: values are not noted
-	changed bool                   // the form of a leaf has changed
+	leaves  map[*layout.Type]*leaf  // nil: values are not noted
+	changed bool                    // the form of a leaf has changed
+	lists   map[*layout.Type]string // as table.lists
+	nulls   []string                // as Table.Nulls; paths are added
 
 	rest []byte
 	key  bool  // rest has the encoding of keys
@@ -104,6 +126,11 @@ func (d *decoder) decode(l *layout.Type) any {
 
 // cell renders a decoded value as a cell, and notes it if its leaf has more than one form.
 func (d *decoder) cell(l *layout.Type, v any) any {
+	if n, isNil := lengthOf(v); n == 0 && !isNil && !d.key {
+		if path, ok := d.lists[l]; ok && !slices.Contains(d.nulls, path) {
+			d.nulls, d.changed = append(d.nulls, path), true
+		}
+	}
 	switch {
 	case l.Text == nothingText:
 		return true
@@ -115,13 +142,31 @@ func (d *decoder) cell(l *layout.Type, v any) any {
 	return v
 }
 
+// lengthOf returns the length of a cell that is a slice or a map, and -1 for other cells.
+func lengthOf(v any) (n int, isNil bool) {
+	switch v := v.(type) {
+	case []any:
+		return len(v), v == nil
+	case []byte:
+		return len(v), v == nil
+	case dynamic.Map:
+		return len(v), v == nil
+	}
+	return -1, false
+}
+
 // appendTime appends t with nine fractional digits, so that the texts sort chronologically. A time
 // outside of the years 1 to 9999 is written as @SECONDS+NANOSECONDS since 1970.
-func appendTime(dst []byte, t time.Time) []byte {
+func appendTime(dst []byte, t time.Time, f form) []byte {
 	if s := t.Unix(); s < firstDate || s >= endOfDates {
-		return fmt.Appendf(dst, "@%d+%d", s, t.Nanosecond())
+		dst = fmt.Appendf(dst, "@%d+%d", s, t.Nanosecond())
+	} else {
+		dst = t.UTC().AppendFormat(dst, "2006-01-02T15:04:05.000000000Z")
 	}
-	return t.UTC().AppendFormat(dst, "2006-01-02T15:04:05.000000000Z")
+	if f == withZone && t.Location() != time.UTC {
+		dst = fmt.Appendf(dst, "[%s]", zoneOf(t))
+	}
+	return dst
 }
 
 // stamp is a time that was read from a file, with the number of fractional digits of its type.
@@ -192,6 +237,21 @@ func unescape(s string) any {
 	}
 }
 
+// locate returns an imported time in the location of its column. f may be nil.
+func (f *leaf) locate(t time.Time) any {
+	switch {
+	case f != nil && f.zone != nil && !t.IsZero():
+		loc, err := zone.Parse(*f.zone)
+		if err != nil {
+			return dynamic.Raw{Reason: fmt.Errorf("%s: %w", manifestFile, err)}
+		}
+		return t.In(loc)
+	case t.Location() == zonedColumn:
+		return t.UTC()
+	}
+	return t
+}
+
 // adapt is the dynamic.Encoder.Adapt of an import.
 func (t *table) adapt(l *layout.Type, v any) any {
 	switch x := v.(type) {
@@ -208,8 +268,13 @@ func (t *table) adapt(l *layout.Type, v any) any {
 		} else if l.Kind != layout.Time && l.Text != millisText {
 			break
 		}
+		x, loc := dynamic.CutLocation(x)
 		if s, ok := parseStamp(x); ok {
-			return t.adapt(l, s)
+			adapted := t.adapt(l, s)
+			if at, ok := adapted.(time.Time); ok && loc != nil {
+				return at.In(loc)
+			}
+			return adapted
 		}
 	case dynamic.Decimal:
 		if l.Kind == layout.String && x.Scale == 0 { // as for other integers
@@ -228,7 +293,7 @@ func (t *table) adapt(l *layout.Type, v any) any {
 		} else if l.Text == millisText && time.UnixMilli(x.UnixMilli()).Equal(x.Time) {
 			return x.UnixMilli()
 		}
-		return x.Time
+		return t.leaves[l].locate(x.Time)
 	case dynamic.Raw:
 		return v
 	}
