@@ -3,9 +3,9 @@ package weir
 import (
 	"fmt"
 	"reflect"
-	"time"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/base/host"
 )
 
 // copier returns a function that returns a copy of the accumulator v. Maps, slices and
@@ -13,7 +13,7 @@ import (
 // the others.
 func copier[A any](e *Env, v A) func() A {
 	c, err := codec.In[A](&e.types)
-	if err != nil || !mutable(reflect.TypeFor[A](), map[reflect.Type]bool{}) {
+	if err != nil || !host.Mutable(reflect.TypeFor[A]()) {
 		return func() A { return v } // declaring the state for A reports err
 	}
 	encoded := c.Append(nil, v)
@@ -24,29 +24,4 @@ func copier[A any](e *Env, v A) func() A {
 		v, _ := codec.Whole(c, encoded) // the same bytes were decoded above
 		return v
 	}
-}
-
-var timeType = reflect.TypeFor[time.Time]()
-
-// mutable reports whether copies of a t would share a map, slice or pointer. Unexported
-// fields count too: a codec.Custom may store them. seen stops the search at types that it
-// has visited.
-func mutable(t reflect.Type, seen map[reflect.Type]bool) bool {
-	if t == timeType || seen[t] {
-		return false
-	}
-	seen[t] = true
-	switch t.Kind() {
-	case reflect.Map, reflect.Slice, reflect.Pointer, reflect.Interface:
-		return true
-	case reflect.Array:
-		return mutable(t.Elem(), seen)
-	case reflect.Struct:
-		for i := range t.NumField() {
-			if mutable(t.Field(i).Type, seen) {
-				return true
-			}
-		}
-	}
-	return false
 }

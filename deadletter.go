@@ -87,5 +87,7 @@ func recoverAs(err *error) {
 	if strings.HasPrefix(text, "weir: BUG") { // a bug of Weir, not of the record
 		panic(p)
 	}
-	*err = fmt.Errorf("%w: %s", errPanic, text)
+	if *err, _ = p.(error); !operator.IsFatal(*err) {
+		*err = fmt.Errorf("%w: %s", errPanic, text)
+	}
 }

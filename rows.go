@@ -3,6 +3,7 @@ package weir
 import (
 	"bytes"
 	"fmt"
+	"slices"
 
 	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/operator"
@@ -39,8 +40,13 @@ type keptRows[K comparable, V any] struct {
 	pending []table.Key // of the bundle that is being swept
 }
 
+// declareRows declares the state with the rows of a table or view.
+func declareRows[V any](s *Setup, o options) *Value[V] {
+	return s.Value[V](rowsState, append(slices.Clip(o.state), operator.OfRecords)...)
+}
+
 func keepRows[K comparable, V any](s *Setup, o options) *keptRows[K, V] {
-	return &keptRows[K, V]{rows: s.Value[V](rowsState, o.state...), marks: s.Value[uint64](marksState), reloads: s.UnionList[reload](reloadState)}
+	return &keptRows[K, V]{rows: declareRows[V](s, o), marks: s.Value[uint64](marksState), reloads: s.UnionList[reload](reloadState)}
 }
 
 func (t *keptRows[K, V]) put(row V) {

@@ -45,9 +45,10 @@ func (sliceSource[T]) NewEnumerator(*operator.SourceContext) (operator.Enumerato
 	return nil, nil
 }
 
-// checksum returns the FNV-1a hash of the encoded records, or 0 if T has no codec.
+// checksum returns the FNV-1a hash of the encoded records, or 0 if T has no codec. Their format
+// has no zones, so hosts with different local zones get the same.
 func (s sliceSource[T]) checksum() uint64 {
-	c, err := codec.In[T](s.types)
+	c, err := codec.Format1[T](s.types)
 	if err != nil {
 		return 0
 	}
@@ -86,7 +87,7 @@ func (r *sliceReader[T]) AddSplits(splits [][]byte) error {
 		if r.reads || !ok {
 			return operator.Fatal(fmt.Errorf("the snapshot has the position of another kind of source than a slice; %s", advice))
 		}
-		if s.All != uint64(len(r.records)) || s.Checksum != r.sum || s.Next > s.All {
+		if s.All != uint64(len(r.records)) || s.Checksum != r.sum && s.Checksum != 0 || s.Next > s.All {
 			return operator.Fatal(fmt.Errorf("the snapshot was taken after %d of %d records of another slice than this one of %d; "+
 				"pass the same records in each call of build, or %s", s.Next, s.All, len(r.records), advice))
 		}

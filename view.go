@@ -74,8 +74,9 @@ func (e *Env) view(uid, view string, from []upstream, given bool, opts []Option)
 }
 
 // columnsOf returns a digest of the fields of V for metapb.Operator.View, or "" if V has no codec.
+// Snapshots store it, so it does not follow the format of values.
 func columnsOf[V any](e *Env) string {
-	c, err := codec.In[V](&e.types)
+	c, err := codec.Format1[V](&e.types)
 	if err != nil {
 		return ""
 	}
@@ -102,7 +103,7 @@ func project[K comparable, V, U any](t *Table[K, V], uid, view, columns string, 
 		return tableOf[K, U](e, declareStage(e, id, o, from, keyOfChange[K, V], func(s *Setup) Processor[K, Change[K, V], Change[K, U]] {
 			p := &projection[K, V, U]{f: f}
 			if o.state != nil {
-				p.rows = s.Value[U](rowsState, o.state...)
+				p.rows = declareRows[U](s, o)
 			}
 			return p
 		}))

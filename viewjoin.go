@@ -54,7 +54,7 @@ func joinByKey[K, F comparable, V, R, U any](uid, view string, left *Table[K, V]
 	results := declareMatch(e, match, matchOptions, lefts, foreignKeyOf[K, F, V], right.changes.from, keyOfChange[F, R],
 		func(s *Setup) CoProcessor[F, reference[K, F, V], Change[F, R], reference[K, F, U]] {
 			return &foreignKeyJoiner[K, F, V, R, U]{
-				lefts: s.Map[K, V]("left"), right: s.Value[R]("right"), backlog: joining.NewBacklog(s), keys: keyCodec[F](e), f: f, outer: outer,
+				lefts: s.Map[K, V]("left", operator.OfRecords), right: s.Value[R]("right", operator.OfRecords), backlog: joining.NewBacklog(s), keys: keyCodec[F](e), f: f, outer: outer,
 			}
 		})
 	return resolveRows[K, F, U](e, results, id, o)
@@ -79,7 +79,7 @@ func resolveRows[K, F comparable, U any](e *Env, results []upstream, id identity
 	byKey := func(r reference[K, F, U]) K { return r.Key }
 	return tableOf[K, U](e, declareStage(e, id, o, results, byKey, func(s *Setup) Processor[K, reference[K, F, U], Change[K, U]] {
 		return &joinResolver[K, F, U]{
-			rows: s.Value[U](rowsState, o.state...), candidates: s.Value[candidates[F, U]]("candidates"), same: sameKeys[F](e),
+			rows: declareRows[U](s, o), candidates: s.Value[candidates[F, U]]("candidates", operator.OfRecords), same: sameKeys[F](e),
 		}
 	}))
 }

@@ -66,7 +66,7 @@ func newPairJoiner[KL, KR, F comparable, L, R, U any](e *Env, s *Setup, f func(L
 		return r
 	}
 	backlog, joinKeys := joining.NewBacklog(s), keyCodec[F](e)
-	lefts, rights := s.Map[KL, joinedRow[L]]("left"), s.Map[KR, joinedRow[R]]("right")
+	lefts, rights := s.Map[KL, joinedRow[L]]("left", operator.OfRecords), s.Map[KR, joinedRow[R]]("right", operator.OfRecords)
 	return &pairJoiner[KL, KR, F, L, R, U]{
 		lefts: &joinSide[KL, KR, F, L, R, result]{
 			backlog: backlog, joinKeys: joinKeys, keys: keyCodec[KL](e), rows: lefts, partners: rights, join: join,

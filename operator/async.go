@@ -50,5 +50,5 @@ type Asking struct {
 // Requests declares the state of an asynchronous operator on records of type T. It is used
 // by the runtime.
 func (s *Setup) Requests[T any]() *OperatorList[Request[T]] {
-	return listOf[Request[T]](s, requestsName, metapb.StateKind_STATE_KIND_SPLIT_LIST)
+	return listOf[Request[T]](s, requestsName, metapb.StateKind_STATE_KIND_SPLIT_LIST, OfRecords)
 }

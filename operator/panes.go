@@ -65,8 +65,8 @@ func (s *Setup) SetShape(text string) { s.shape = text }
 func (s *Setup) Shape() string { return s.shape }
 
 // Panes declares keyed state with one value for each key and time. It is used for windows.
-func (s *Setup) Panes[V any](name string) *table.Panes[V] {
-	c, err := codec.In[V](s.o.Types)
+func (s *Setup) Panes[V any](name string, opts ...StateOption) *table.Panes[V] {
+	c, err := codecOf[V](s, opts)
 	d, err := s.panes(name, err)
 	if err == nil {
 		d.ValueSchema = c.Schema()

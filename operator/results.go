@@ -195,9 +195,9 @@ func (s *Setup) Splits() *OperatorList[[]byte] {
 	return l
 }
 
-func listOf[E any](s *Setup, name string, kind metapb.StateKind) *OperatorList[E] {
+func listOf[E any](s *Setup, name string, kind metapb.StateKind, opts ...StateOption) *OperatorList[E] {
 	l := &OperatorList[E]{name: name, kind: kind}
-	c, err := codec.In[E](s.o.Types)
+	c, err := codecOf[E](s, opts)
 	if err != nil {
 		s.fail(fmt.Errorf("operator %q can't keep state %q: %w", s.o.UID, name, err))
 		return l

@@ -159,7 +159,7 @@ func (s *Setup) Value[V any](name string, opts ...StateOption) *table.Value[V] {
 
 // declareValue declares a state of the given kind with one V for each key.
 func declareValue[V any](s *Setup, name string, kind metapb.StateKind, opts []StateOption) *table.Value[V] {
-	c, err := codec.In[V](s.o.Types)
+	c, err := codecOf[V](s, opts)
 	d := statebackend.Descriptor{Name: name, Kind: kind}
 	if err == nil {
 		d.ValueSchema = c.Schema()
@@ -217,7 +217,7 @@ func (s *Setup) List[E any](name string, opts ...StateOption) *table.List[E] {
 func (s *Setup) Map[K comparable, V any](name string, opts ...StateOption) *table.Map[K, V] {
 	d := statebackend.Descriptor{Name: name, Kind: metapb.StateKind_STATE_KIND_MAP}
 	kc, kerr := codec.ForKey[K]()
-	vc, verr := codec.In[V](s.o.Types)
+	vc, verr := codecOf[V](s, opts)
 	err := errors.Join(kerr, verr)
 	if err == nil {
 		d.NamespaceSchema, d.ValueSchema = kc.Schema(), vc.Schema()

@@ -2,8 +2,10 @@ package operator
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/base/option"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
@@ -68,6 +70,22 @@ var Queryable StateOption = newStateOption("Queryable", func(st *metapb.State) e
 	st.Queryable = true
 	return nil
 })
+
+// OfRecords marks a state in which the runtime keeps records or rows, so that their nil maps stay nil.
+// It is used by joins and tables.
+var OfRecords StateOption = ofRecords{option.Sealed{Name: "OfRecords"}}
+
+type ofRecords struct{ option.Sealed }
+
+func (ofRecords) apply(*metapb.State) error { return nil }
+
+// codecOf returns the codec for the values of a state with these options.
+func codecOf[V any](s *Setup, opts []StateOption) (codec.Codec[V], error) {
+	if slices.Contains(opts, OfRecords) {
+		return codec.ForRecords[V](s.o.Types)
+	}
+	return codec.In[V](s.o.Types)
+}
 
 // expires reports whether opts contain a TTL.
 func expires(opts []StateOption) bool {

@@ -65,7 +65,7 @@ func (t *Target[K, V]) Write(c stream.Change[K, V]) Row {
 }
 
 func (t *Target[K, V]) useTypes(types *codec.Types) (*rowCoder[K, V], error) {
-	c, err := codec.In[rowChange[K, V]](types)
+	c, err := codec.ForRecords[rowChange[K, V]](types)
 	if err != nil {
 		return nil, err
 	}

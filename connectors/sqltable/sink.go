@@ -186,7 +186,7 @@ func (s *sink[T]) NewWriter(setup *operator.Setup) (operator.Writer[T], error) {
 		return nil, err
 	}
 	w.log, w.logHooks = log, log.(logHooks)
-	w.codec, err = codec.In[T](setup.Types())
+	w.codec, err = codec.ForRecords[T](setup.Types())
 	return w, err
 }
 

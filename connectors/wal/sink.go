@@ -102,7 +102,7 @@ func (s *sink[T]) NewWriter(setup *operator.Setup) (operator.Writer[T], error) {
 	if s.open == nil {
 		return nil, errors.New("write ahead: the function that opens the target is nil")
 	}
-	c, err := codec.In[T](setup.Types())
+	c, err := codec.ForRecords[T](setup.Types())
 	if err != nil {
 		return nil, fmt.Errorf("write ahead: %w", err)
 	}

@@ -39,8 +39,8 @@ func NewTemporal[K comparable, L, R, U any](s *operator.Setup, outer bool, resul
 		rt: s.Runtime(), outer: outer, result: result, late: late, dropped: s.Counter(LateCounter),
 		noVersion: s.Counter(NoVersionCounter),
 		pending:   s.PaneList[L](operator.PendingState),
-		versions:  s.Panes[R](operator.VersionsState),
-		current:   s.Value[Version[R]](operator.CurrentState),
+		versions:  s.Panes[R](operator.VersionsState, operator.OfRecords),
+		current:   s.Value[Version[R]](operator.CurrentState, operator.OfRecords),
 	}
 }
 

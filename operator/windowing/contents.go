@@ -29,7 +29,8 @@ type Contents[K comparable, T, U any] interface {
 // NewAggregated returns contents that are aggregated record by record. Accumulators of a
 // fixed width are stored in the entries, which are in the cache when a record is added.
 func NewAggregated[K comparable, T, A, U any](s *operator.Setup, agg Aggregate[T, A], emits Emitter[K, A, U]) Contents[K, T, U] {
-	if c, err := codec.In[A](s.Types()); err == nil && c.Fixed() > 0 && c.Fixed() <= maxInEntry {
+	if fitsEntry[A](s) {
+		c, _ := codec.In[A](s.Types()) // fitsEntry has checked the type
 		list := s.List[FullEntry[A]](operator.WindowsState)
 		return &inEntry[K, T, A, U]{emits, agg, c, index{table.Encoded(list), entrySize + 1 + c.Fixed()}}
 	}
@@ -40,6 +41,13 @@ func NewAggregated[K comparable, T, A, U any](s *operator.Setup, agg Aggregate[T
 // maxInEntry is the width of the largest accumulator that is stored in an entry, in bytes.
 // The entries of a key are moved when one is inserted, so they should be small.
 const maxInEntry = 64
+
+// fitsEntry reports whether accumulators of type A are stored in the list of their key. That decides
+// the layout of the state, so it must be the same in all releases: the zones of times don't count.
+func fitsEntry[A any](s *operator.Setup) bool {
+	c, err := codec.Format1[A](s.Types())
+	return err == nil && c.Fixed() > 0 && c.Fixed() <= maxInEntry
+}
 
 // inEntry stores an accumulator in each entry: a byte that is 1 if there is one, and its
 // encoding.

@@ -33,7 +33,7 @@
 //	                that has no fixed width
 //	weir.windows    Sliced, if windows overlap: ends of the key's slices, ascending.
 //	                Windows: the key's windows by start (Entry), with their accumulators if
-//	                those have a fixed width of 64 bytes or less (FullEntry)
+//	                those have a fixed width of 64 bytes or less (FullEntry, fitsEntry)
 //	weir.sessions   Sessions: the key's sessions by start (Session), with their accumulators
 //	weir.triggers   map from a window's id to window.State, if the trigger has any
 //

@@ -39,11 +39,7 @@ type Sessions[K comparable, T, A, U any] struct {
 
 // SessionsFit reports whether Sessions can run p with accumulators of type A.
 func SessionsFit[T, A any](s *operator.Setup, p Plan, agg Aggregate[T, A]) bool {
-	if !p.Sessions() || agg.Merge == nil {
-		return false
-	}
-	c, err := codec.In[A](s.Types())
-	return err == nil && c.Fixed() > 0 && c.Fixed() <= maxInEntry
+	return p.Sessions() && agg.Merge != nil && fitsEntry[A](s)
 }
 
 // NewSessions returns the operator for p; SessionsFit must be true. side gets late records;

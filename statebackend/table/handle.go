@@ -66,7 +66,7 @@ const maxInline = 64
 //go:noinline
 func inline[V any](c codec.Codec[V]) *Inline {
 	t := reflect.TypeFor[V]()
-	if t.Size() > maxInline || host.HasPointers(t) {
+	if t.Size() > maxInline || host.HasPointers(t) || codec.Omits(c) { // a slot would keep the fields that a snapshot leaves out
 		return nil
 	}
 	return &Inline{

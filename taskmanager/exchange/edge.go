@@ -48,6 +48,7 @@ type edgeCore struct {
 	recordType reflect.Type
 	codec      converter
 	pointers   bool // records contain pointers
+	omits      bool // the codec leaves out fields of the records
 	keyed      bool // batches have hashes
 	timed      bool // batches have times
 	hasTarget  bool
@@ -62,7 +63,7 @@ func newEdgeCore(typed AnyEdge, batchType reflect.Type, c converter, keyed, time
 	recordType := batchType.Field(valuesField).Type.Elem()
 	return &edgeCore{
 		typed: typed, batchType: batchType, recordType: recordType, codec: c,
-		pointers: host.HasPointers(recordType), keyed: keyed, timed: timed, hasTarget: hasTarget,
+		pointers: host.HasPointers(recordType), omits: codec.Omits(c), keyed: keyed, timed: timed, hasTarget: hasTarget,
 	}
 }
 

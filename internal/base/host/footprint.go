@@ -2,6 +2,7 @@ package host
 
 import (
 	"reflect"
+	"time"
 	"unsafe"
 
 	"github.com/weirstream/weir/internal/base/invariants"
@@ -62,6 +63,24 @@ func HasPointers(t reflect.Type) bool {
 		return false
 	}
 	return true
+}
+
+// Mutable reports whether copies of a t would share a map, a slice or a pointer other than the location
+// of a time. Unexported fields count too.
+func Mutable(t reflect.Type) bool {
+	switch t.Kind() {
+	case reflect.Map, reflect.Slice, reflect.Pointer, reflect.Interface:
+		return true
+	case reflect.Array:
+		return Mutable(t.Elem())
+	case reflect.Struct:
+		for f := range t.Fields() {
+			if Mutable(f.Type) {
+				return !t.ConvertibleTo(reflect.TypeFor[time.Time]())
+			}
+		}
+	}
+	return false
 }
 
 // Mangle overwrites values that were returned to a pool, so that code which still uses them fails in tests.
