@@ -82,8 +82,13 @@ var storedFormats = []storedFormat{
 		test:   "savepoint.TestGolden", file: "testdata/v2/job/shared/64a7a5f88507-e1.n1-w7-1.pack",
 	}}},
 	{name: "values and keys", versions: []formatVersion{{
-		number: "1", commit: "1565dead", constants: []string{"codec.FormatVersion"},
+		number: "1", commit: "1565dead", constants: []string{"codec.keyFormat"},
+		written: "for keys",
 		test: "codec.TestGolden", file: "testdata/golden.v1.txt",
+	}, {
+		number: "2", commit: "2f63224a", constants: []string{"codec.FormatVersion"},
+		written: "for values",
+		test: "codec.TestGoldenFormat2", file: "testdata/golden.v2.txt",
 	}}},
 	{name: "records in flight", versions: []formatVersion{{
 		number: "1", commit: "04e69c17", constants: []string{"taskmanager/exchange.pieceVersion"},

@@ -29,6 +29,9 @@
 //   - Fabric is one incarnation of the job in this worker, with its channels and peers. Network is the worker's
 //     end of the data path, with its listeners and fabrics.
 //
+// A consumer must not be able to tell where its producer runs. So records that would differ from decoded ones
+// go through their codec inside a worker, too (sender.recodes).
+//
 // Inside a worker, used batches go back to the producer. Batches and frames are only as large as their records
 // need, and wide shuffles limit their messages (pace.go, watermarks.go), so that costs follow the data rather than the channels.
 // Their outputs also prefetch the memory of their lanes (laneprefetch.go).
