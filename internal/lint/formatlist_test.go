@@ -84,11 +84,11 @@ var storedFormats = []storedFormat{
 	{name: "values and keys", versions: []formatVersion{{
 		number: "1", commit: "1565dead", constants: []string{"codec.keyFormat"},
 		written: "for keys",
-		test: "codec.TestGolden", file: "testdata/golden.v1.txt",
+		test:    "codec.TestGolden", file: "testdata/golden.v1.txt",
 	}, {
 		number: "2", commit: "2f63224a", constants: []string{"codec.FormatVersion"},
 		written: "for values",
-		test: "codec.TestGoldenFormat2", file: "testdata/golden.v2.txt",
+		test:    "codec.TestGoldenFormat2", file: "testdata/golden.v2.txt",
 	}}},
 	{name: "records in flight", versions: []formatVersion{{
 		number: "1", commit: "04e69c17", constants: []string{"taskmanager/exchange.pieceVersion"},

@@ -229,8 +229,7 @@ func TestLossesAreNamed(t *testing.T) {
 	r, _ := imported(t, "inexact", []part{keyed("details", valueState[details]("details"))}, dropping)
 	row := rowOf(t, r, "details", "details")
 	want := []string{
-		"field Offset loses its time zone", "field Price loses the scale", "field Recent loses its order", "field Seen loses its order",
-		"field Sorted loses its order", "field Zoned loses its time zone",
+		"field Price loses the scale", "field Recent loses its order", "field Seen loses its order", "field Sorted loses its order",
 	}
 	if expectTexts(t, row.Detail, want...); row.Verdict != "migrated" || strings.Count(row.Detail, "loses") != len(want) {
 		t.Errorf("%+v", row)
@@ -263,7 +262,7 @@ func TestLossesCanBeAvoided(t *testing.T) {
 	if row := rowOf(t, r, "details", "details"); row.Verdict != "mapped" || row.Detail != "" {
 		t.Errorf("%+v", row)
 	}
-	const want = ": {2024-01-02T03:04:05.000000006Z[Europe/London] {2024-01-02 01:04:05 +0000 UTC +02:00} 2024-01-02 03:04:05 +0000 UTC " +
+	const want = ": {2024-01-02T03:04:05.000000006Z[Europe/London] {2024-01-02 03:04:05 +0200 +0200 +02:00} 2024-01-02 03:04:05 +0000 UTC " +
 		"1970-01-01 00:00:01.123456789 +0000 UTC 1.50 [{z 1} {a 2}] [{z 1} {a 2}] map[a:2 z:1] [z a]} true"
 	expectOutput(t, s, 1, parts, "ann"+want, "bob"+want)
 }

@@ -22,3 +22,16 @@ type MapValue []Pair
 
 // Pair is an entry of a MapValue.
 type Pair struct{ Key, Value any }
+
+// Length returns the length of a decoded slice or map, and -1 for other values.
+func Length(v any) (n int, isNil bool) {
+	switch v := v.(type) {
+	case []any:
+		return len(v), v == nil
+	case []byte:
+		return len(v), v == nil
+	case MapValue:
+		return len(v), v == nil
+	}
+	return -1, false
+}

@@ -172,10 +172,12 @@ func (e *Encoder) append(dst []byte, n *node, v any) ([]byte, error) {
 	case Zero:
 		return layout.AppendZero(dst, n.Type), nil
 	}
-	switch {
+	switch _, isNil := layout.Length(v); {
 	case n.Kind == layout.Dated:
 		return e.append(binary.LittleEndian.AppendUint64(dst, uint64(at)), n.elem, v)
 	case v == nil && (n.Kind == layout.Pointer || n.Kind == layout.Proto || e.Complete && e.KeepsEmpty(n.Type)):
+		return append(dst, 0), nil
+	case n.Nilable() && !e.key && isNil:
 		return append(dst, 0), nil
 	case v == nil && e.inKey && e.ZeroInKeys:
 		e.lose(n, lostNull)

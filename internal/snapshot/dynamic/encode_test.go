@@ -225,3 +225,22 @@ func TestDecodedValuesEncode(t *testing.T) {
 		}
 	}
 }
+
+// A time of Java keeps its zone in a value, and loses it in a key, or if its rules are not known.
+func TestZonedTimes(t *testing.T) {
+	at := time.Date(2026, 3, 2, 0, 30, 0, 0, time.FixedZone("", 3600))
+	values := codecFor[time.Time](t)
+	for zone, want := range map[string]string{"Europe/Berlin": "+0200 CEST", "+01:00": "+0100 +0100", "Mars/Olympus": "+0100 +0100", "Asia/Tokyo": "+0100 +0100"} {
+		e := encoder(t, values.Schema())
+		b, err := e.Append(nil, Zoned{at, zone})
+		got, _, _ := values.Decode(b)
+		if lost := zone == "Mars/Olympus" || zone == "Asia/Tokyo"; err != nil || got.AddDate(0, 1, 0).String() != "2026-04-02 00:30:00 "+want || lost != (len(e.Lost()) > 0) {
+			t.Errorf("%s: %v, %v, lost %v", zone, got, err, e.Lost())
+		}
+	}
+	keys, _ := codec.ForKey[time.Time]()
+	e := encoder(t, keys.Schema())
+	if b, err := e.Append(nil, Zoned{at, "Europe/Berlin"}); err != nil || !bytes.Equal(b, keys.Append(nil, at)) || len(e.Lost()) != 1 {
+		t.Errorf("the key is %x, %v, lost %v", b, err, e.Lost())
+	}
+}

@@ -31,7 +31,7 @@ func shownAccountJSON(t testing.TB) (schema codec.Schema, encoded, text []byte) 
 	}
 	encoded = c.Append(nil, shownAccount{
 		Balance: 1<<53 + 1, Serial: math.MaxUint64, Rate: 0.1, Limits: []float64{0.1, math.Inf(-1), 5e-324, math.Copysign(0, -1)},
-		Opened: time.Unix(1, 2), Photo: []byte{0xff}, ID: [2]byte{1, 2}, ByYear: map[int16]string{-1: "a", 7: "b"},
+		Opened: time.Unix(1, 2).In(time.FixedZone("", 3600)), Photo: []byte{0xff}, ID: [2]byte{1, 2}, ByYear: map[int16]string{-1: "a", 7: "b"},
 		Tags: map[string]struct{}{"1": {}},
 	})
 	shown, _, err := c.Schema().Show(encoded)
@@ -65,6 +65,19 @@ func TestEncodeJSON(t *testing.T) {
 		if _, err := EncodeJSON(schema, []byte(strings.Replace(string(text), c[0], c[1], 1)), 0); err == nil || !strings.Contains(err.Error(), c[2]) {
 			t.Errorf("with %s: %v, want %s", c[1], err, c[2])
 		}
+	}
+}
+
+// A time may be followed by its location, and null is a nil slice.
+func TestEncodeJSONKeepsLocationAndNil(t *testing.T) {
+	c := codecFor[struct {
+		At          time.Time
+		None, Empty []int
+	}](t)
+	b, err := EncodeJSON(c.Schema(), []byte(`{"At":"2026-03-01T23:30:00Z[Europe/Berlin]","None":null,"Empty":[]}`), 0)
+	got, _, _ := c.Decode(b)
+	if err != nil || got.At.AddDate(0, 1, 0).String() != "2026-04-02 00:30:00 +0200 CEST" || got.None != nil || got.Empty == nil {
+		t.Errorf("got %#v, %v", got, err)
 	}
 }
 

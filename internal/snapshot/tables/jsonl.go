@@ -37,7 +37,7 @@ func (w *jsonWriter) write(cells []any, _ int) error {
 func (w *jsonWriter) close() error { return w.w.Flush() }
 
 func (w *jsonWriter) append(b []byte, l *layout.Type, v any) []byte {
-	if _, isNil := lengthOf(v); v == nil || isNil && w.t.nullable(l) {
+	if _, isNil := layout.Length(v); v == nil || isNil && w.t.nullable(l) {
 		return append(b, "null"...)
 	} else if l.Kind == layout.Pointer {
 		l = l.Elem

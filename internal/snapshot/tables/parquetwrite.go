@@ -125,7 +125,7 @@ type levels struct{ repetition, definition, depth int }
 func (w *parquetWriter) shred(s *shredder, v any, at levels) {
 	all, _ := v.([]any)
 	pairs, _ := v.(dynamic.Map)
-	_, isNil := lengthOf(v)
+	_, isNil := layout.Length(v)
 	if s.nullable && !isNil {
 		at.definition++
 	}

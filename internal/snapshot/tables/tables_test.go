@@ -189,8 +189,10 @@ func TestSeed(t *testing.T) {
 	bob := `{"tags":[],"__index_level_0__":7,"owner":null,"seen":"2001-09-09 03:46:40+02","balance":-5.0,"KEY":"bob"}`
 	check(t, os.WriteFile(filepath.Join(dir, "part 1.json"), []byte("\uFEFF"+annRow+"\r\n\r\n"), 0o666),
 		os.WriteFile(filepath.Join(dir, "part 2.json"), []byte(bob), 0o666), os.WriteFile(filepath.Join(dir, "_SUCCESS"), nil, 0o666))
-	if got := accountsIn(t, imported(t, dir, o)); !reflect.DeepEqual(got, accounts) {
-		t.Errorf("%v, want %v", got, accounts)
+	want, zoned := maps.Clone(accounts), accounts["bob"]
+	zoned.Seen = zoned.Seen.In(time.FixedZone("", 2*3600))
+	if want["bob"] = zoned; !reflect.DeepEqual(accountsIn(t, imported(t, dir, o)), want) {
+		t.Errorf("%v, want %v", accountsIn(t, imported(t, dir, o)), want)
 	}
 	exported := filepath.Join(export(t, bank(t), Parquet, Selection{}), "bank.account.parquet")
 	if seed := imported(t, exported, Options{Plan: bankPlan()}); !reflect.DeepEqual(accountsIn(t, seed), accounts) || len(contents(t, seed)) != 4 {

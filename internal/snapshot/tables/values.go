@@ -126,7 +126,7 @@ func (d *decoder) decode(l *layout.Type) any {
 
 // cell renders a decoded value as a cell, and notes it if its leaf has more than one form.
 func (d *decoder) cell(l *layout.Type, v any) any {
-	if n, isNil := lengthOf(v); n == 0 && !isNil && !d.key {
+	if n, isNil := layout.Length(v); n == 0 && !isNil && !d.key {
 		if path, ok := d.lists[l]; ok && !slices.Contains(d.nulls, path) {
 			d.nulls, d.changed = append(d.nulls, path), true
 		}
@@ -140,19 +140,6 @@ func (d *decoder) cell(l *layout.Type, v any) any {
 		d.changed = d.leaves[l].note(l, v) || d.changed
 	}
 	return v
-}
-
-// lengthOf returns the length of a cell that is a slice or a map, and -1 for other cells.
-func lengthOf(v any) (n int, isNil bool) {
-	switch v := v.(type) {
-	case []any:
-		return len(v), v == nil
-	case []byte:
-		return len(v), v == nil
-	case dynamic.Map:
-		return len(v), v == nil
-	}
-	return -1, false
 }
 
 // appendTime appends t with nine fractional digits, so that the texts sort chronologically. A time
