@@ -24,7 +24,9 @@ func fileOf[T any](t testing.TB, records ...T) (file []byte, c codec.Codec[T]) {
 
 // TestFileGolden fixes format 1, which never changes.
 func TestFileGolden(t *testing.T) {
-	file, c := fileOf(t, row{"a", 1}, row{"", -1})
+	_, c := fileOf[row](t)
+	old, _ := codec.Format1[row](nil) // the file has the schema of its records, with the version of their format
+	file := old.AppendBatch(beginFile(nil, old.Schema()), []row{{"a", 1}, {"", -1}})
 	const want = "\x01\x23\x01\x01\x03row\x00\x1bstruct{Text string;N int32}" + "\x01a\x01\x00\x00\x00" + "\x00\xff\xff\xff\xff"
 	if string(file) != want {
 		t.Errorf("file %q, want %q", file, want)
