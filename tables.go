@@ -152,8 +152,9 @@ func (p *rowKeeper[K, V]) old() (*V, bool) {
 }
 
 // Process implements Processor.
-func (p *rowKeeper[K, V]) Process(_ *Ctx[K], c Change[K, V], out *Collector[Change[K, V]]) error {
+func (p *rowKeeper[K, V]) Process(ctx *Ctx[K], c Change[K, V], out *Collector[Change[K, V]]) error {
 	var had bool
+	c.Key = ctx.Key() // with its times in UTC, as in the deletes of a sweep
 	c.Old, had = p.old()
 	switch {
 	case c.Kind == Delete && !had:
