@@ -50,6 +50,18 @@ func (k *Keyed[K, T]) Fold[A, U any](uid string, init A, f func(A, T) A, result 
 	})
 }
 
+// canonicalKeys returns key as a function whose results are as state and timers return them, so that an
+// operator sees the same key in Process and in OnTimer. For most types that is key itself.
+//
+//go:noinline
+func canonicalKeys[K comparable, T any](key func(T) K) func(T) K {
+	canonical := codec.Canonical[K]()
+	if canonical == nil {
+		return key
+	}
+	return func(v T) K { return canonical(key(v)) }
+}
+
 // keyCodec returns the codec of K. If K can't be a key, it notes the mistake and returns
 // nil.
 func keyCodec[K any](e *Env) codec.Key[K] {

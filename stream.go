@@ -140,7 +140,7 @@ func (e *Env) partitioned(from []upstream, f any, given bool) []upstream {
 
 // KeyBy groups the records by key. One subtask processes all records of a key, in order,
 // and keeps state for that key. key must be a pure function. A key is a scalar, string,
-// time or a struct or array of them.
+// time or a struct or array of them. A time in a key is an instant: operators get it in UTC.
 //
 // To join or group the rows of a stream of [Change], use [AsTable]. Planning may call key with sample
 // changes, to warn of another key than theirs.
@@ -148,7 +148,7 @@ func (s *Stream[T]) KeyBy[K comparable](key func(T) K) *Keyed[K, T] {
 	if key == nil {
 		s.env.fail(fmt.Errorf("KeyBy after %q: the function of the key is nil", s.env.plan.Operators[s.from[0].from].Uid))
 	}
-	return &Keyed[K, T]{env: s.env, key: key, from: withKey(s.from, key)}
+	return &Keyed[K, T]{env: s.env, key: canonicalKeys(key), from: withKey(s.from, key)}
 }
 
 // To writes the stream to sink.

@@ -147,7 +147,7 @@ type grouper[G comparable, A any] struct {
 }
 
 // Process implements Processor.
-func (g *grouper[G, A]) Process(_ *Ctx[G], u groupUpdate[G, A], out *Collector[Change[G, A]]) error {
+func (g *grouper[G, A]) Process(c *Ctx[G], u groupUpdate[G, A], out *Collector[Change[G, A]]) error {
 	current := g.current.Number
 	size, had := g.sizes.Get()
 	if had && size.Generation != current {
@@ -168,11 +168,11 @@ func (g *grouper[G, A]) Process(_ *Ctx[G], u groupUpdate[G, A], out *Collector[C
 	if size.Rows <= 0 {
 		g.rows.Clear()
 		g.sizes.Clear()
-		out.Emit(Change[G, A]{Kind: Delete, Key: u.Group})
+		out.Emit(Change[G, A]{Kind: Delete, Key: c.Key()})
 		return nil
 	}
 	g.rows.Set(g.result)
 	g.sizes.Set(groupSize{size.Rows, current})
-	out.Emit(upsert(u.Group, g.result, had))
+	out.Emit(upsert(c.Key(), g.result, had))
 	return nil
 }

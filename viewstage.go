@@ -31,7 +31,7 @@ func declareStage[K comparable, T, B any](e *Env, id identity, o options, from [
 		link: func(l *task.Linker, s *Setup) {
 			p, out := factory(s), task.Out[B](l)
 			cursor := operator.NewKeyCursor(s, keys, false)
-			task.InSome(l, &keyedProcessor[K, T, B]{chained: chainedIn(l), key: key, cursor: cursor, ctx: cursor.Ctx(), p: p, out: out})
+			task.InSome(l, &keyedProcessor[K, T, B]{chained: chainedIn(l), key: canonicalKeys(key), cursor: cursor, ctx: cursor.Ctx(), p: p, out: out})
 			linkStage(l, p, cursor, out)
 		},
 	})

@@ -26,7 +26,7 @@ func newSelector[K comparable, T any](t testing.TB, key func(T) K) *selector[K, 
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &selector[K, T]{keys: keys, of: key}
+	s := &selector[K, T]{keys: keys, of: key, canonical: codec.Canonical[K]()}
 	if c, err := codec.For[T](); err == nil { // else T may contain a type that the program registers
 		s.records = c
 	}
@@ -56,6 +56,9 @@ func head[K comparable, T, B, V any](in *instance[T, B], keys *selector[K, V], p
 	cursor := operator.NewKeyCursor(in.setup, keys.keys, timed)
 	in.receive = func(hash uint64, v T) error {
 		k := of(v)
+		if keys.canonical != nil {
+			k = keys.canonical(k)
+		}
 		if err := keys.same(hash, k); err != nil || !cursor.Set(hash, k) {
 			return err
 		}

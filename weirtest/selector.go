@@ -16,9 +16,10 @@ const selectorCalls = 8
 // selector checks a key selector: it must return the same key for a record each time it is
 // called, and also for the decoded record after it was sent.
 type selector[K comparable, V any] struct {
-	keys    codec.Key[K]
-	of      func(V) K
-	records codec.Codec[V] // nil: the codec is not known
+	keys      codec.Key[K]
+	of        func(V) K
+	canonical func(K) K      // see codec.Canonical; may be nil
+	records   codec.Codec[V] // nil: the codec is not known
 }
 
 // hash returns the hash of v's key, after checking the selector.
