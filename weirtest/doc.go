@@ -40,6 +40,9 @@
 //	orders.End()
 //	c.Wait() // got holds what the job committed, each record once
 //
+// By default the job has a parallelism of 2 and runs on two TaskManagers. So records are sent between
+// workers, and a field that their codec does not keep is missing, as in production.
+//
 // A job can continue from the state of another one, with the same or a changed program:
 //
 //	saved, _ := c.Stop() // or c.Drain(), c.Savepoint(), c.NativeSavepoint(), c.Retained()

@@ -63,6 +63,9 @@ type Result struct {
 // stopped at the end of the test. The test fails if a record that several branches of a
 // stream share is changed.
 //
+// By default the job has a parallelism of 2 and runs on two TaskManagers. A record for a subtask on
+// the other one passes through its codec, as between hosts.
+//
 // The size of batches does not follow the speed of the test's machine, unless the job or a
 // Setting gives taskmanager.network.memory.buffer-debloat.target.
 func Run(t testing.TB, build func(*weir.Env) error, opts ...Option) *Job {
@@ -127,6 +130,7 @@ func run(t testing.TB, build func(*weir.Env) error, opts []Option) (*Job, error)
 			t.Error(err)
 		}
 	})
+	j.awaitCluster("the TaskManagers", j.checkRegistered) // or the first to register would get all subtasks
 	ctx, cancel := j.context()
 	defer cancel()
 	if err := s.dropReplacedState(ctx, dir); err != nil {
@@ -288,8 +292,8 @@ func runs(v *api.Job, id string) bool {
 // failure. The TaskManager is stopped in the same process, but for the others it looks like
 // a killed process: its connections break.
 //
-// The job continues on TaskManagers with free slots: on the others if the test has several,
-// otherwise on one that you add.
+// The job continues on TaskManagers with free slots: on the others, or on one that you add if
+// none is left.
 func (j *Job) KillTaskManager(i int) {
 	j.t.Helper()
 	numbers, before := j.running()

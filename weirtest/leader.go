@@ -54,19 +54,25 @@ func (j *Job) liveTaskManagers() []string {
 // awaitTakeover waits until the JobManager has taken over. Unlike await, it needs no leader.
 func (j *Job) awaitTakeover() {
 	j.t.Helper()
+	j.awaitCluster("the new leader", j.checkTakeover)
+}
+
+// awaitCluster waits until check returns nil.
+func (j *Job) awaitCluster(what string, check func(context.Context) error) {
+	j.t.Helper()
 	ctx, cancel := j.context()
 	defer cancel()
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
-		err := j.checkTakeover(ctx)
+		err := check(ctx)
 		if err == nil {
 			return
 		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			j.t.Fatalf("wait for the new leader: not within %v: %v", waitTimeout, err)
+			j.t.Fatalf("wait for %s: not within %v: %v", what, waitTimeout, err)
 		}
 	}
 }
@@ -87,7 +93,12 @@ func (j *Job) checkTakeover(ctx context.Context) error {
 	if leader.Takeover != nil && leader.Takeover.Open > 0 {
 		return errors.New("the job has not been taken over")
 	}
-	registered, err := a.TaskManagers(ctx)
+	return j.checkRegistered(ctx)
+}
+
+// checkRegistered returns nil if the JobManager leads, and knows all TaskManagers.
+func (j *Job) checkRegistered(ctx context.Context) error {
+	registered, err := j.cluster.JobManager().API().TaskManagers(ctx)
 	if err != nil {
 		return fmt.Errorf("list TaskManagers: %w", err)
 	}

@@ -47,7 +47,7 @@ func TestFails(t *testing.T) {
 		"end before wait":    {func(t testing.TB) { Run(t, copies, in, out).AwaitCheckpoint(1000) }, "wait for 1000 checkpoints: the job has ended: FINISHED"},
 		"too few records":    {func(t testing.TB) { Run(t, copies, in, out).AwaitCaptured("out", 2) }, `wait for 2 records of sink "out": the job has ended`},
 		"no such sink":       {func(t testing.TB) { Run(t, copies, open(t), out).AwaitCaptured("in", 1) }, `no sink "in" is captured`},
-		"nothing to kill":    {func(t testing.TB) { Run(t, copies, open(t), out).KillTaskManager(1) }, "KillTaskManager(1): 1 TaskManagers run the job"},
+		"nothing to kill":    {func(t testing.TB) { Run(t, copies, open(t), out).KillTaskManager(2) }, "KillTaskManager(2): 2 TaskManagers run the job"},
 		"kill of an ended":   {func(t testing.TB) { c := Run(t, copies, in, out); c.Wait(); c.KillTaskManager(0) }, "the job has ended: FINISHED"},
 		"cancel of an ended": {func(t testing.TB) { c := Run(t, copies, in, out); c.Wait(); c.Cancel() }, "cancel the job"},
 		"unknown uid":        {func(t testing.TB) { Run(t, copies, Replace("inn", "a")) }, `no source "inn" to replace`},

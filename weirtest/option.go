@@ -43,6 +43,9 @@ type capture interface {
 	before() map[uint64]capture
 }
 
+// defaultTaskManagers makes records cross workers, and so pass through their codec.
+const defaultTaskManagers = 2
+
 // Defaults of a job under test. They are settings of the cluster, so the program and a
 // Setting override them, except for the checkpoint interval.
 const (
@@ -64,7 +67,7 @@ const (
 func newSetup(t testing.TB, opts []Option) *setup {
 	t.Helper()
 	s := &setup{
-		t: t, taskManagers: 1, settings: map[string]string{keyInterval: defaultInterval}, env: map[string]string{},
+		t: t, taskManagers: defaultTaskManagers, settings: map[string]string{keyInterval: defaultInterval}, env: map[string]string{},
 		set: minicluster.Replacements{Sources: map[string]any{}, Sinks: map[string]any{}}, captures: map[string]capture{}, mapped: map[string]string{},
 	}
 	for _, o := range opts {
@@ -100,7 +103,8 @@ func (s *setup) defaultSlots(needed int) int {
 	return cmp.Or(s.slots, (needed+rest-1)/rest)
 }
 
-// TaskManagers sets the initial number of TaskManagers; the default is 1.
+// TaskManagers sets the initial number of TaskManagers; the default is 2. The subtasks of an operator
+// are spread over them. With 1, no record is encoded on its way to another subtask.
 func TaskManagers(n int) Option {
 	return optionFunc(func(s *setup) {
 		if n < 1 {
