@@ -169,6 +169,7 @@ func (c *csvRows[T]) open(r *reading) error {
 		return unreadable(err)
 	}
 	c.decoder.DisallowMissingColumns = true
+	c.decoder.WithUnmarshalers(csvTimes)
 	if c.decimal = cmp.Or(c.config.decimal, l.decimal); c.decimal != 0 {
 		c.decoder.Map = numbers(c.decimal)
 	}

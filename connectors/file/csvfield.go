@@ -11,6 +11,7 @@ import (
 	"github.com/jszwec/csvutil"
 
 	"github.com/weirstream/weir/connectors/internal/csvindex"
+	"github.com/weirstream/weir/connectors/internal/jsonplan"
 	"github.com/weirstream/weir/connectors/internal/rowtype"
 )
 
@@ -279,7 +280,7 @@ func (f *csvField) set(r csvRecord, text []byte) bool {
 		if seconds, ns, ok := new(utcParser).parse(text); ok {
 			*(*time.Time)(p) = time.Unix(seconds, ns).UTC()
 		} else {
-			err = (*time.Time)(p).UnmarshalText(text)
+			*(*time.Time)(p), err = jsonplan.ParseTime(text)
 		}
 	default:
 		switch u := reflect.NewAt(f.typ, p).Interface().(type) { // it gets a copy, which it may keep

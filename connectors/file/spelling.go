@@ -13,6 +13,7 @@ import (
 
 	"github.com/jszwec/csvutil"
 
+	"github.com/weirstream/weir/connectors/internal/jsonplan"
 	"github.com/weirstream/weir/connectors/internal/rowtype"
 	"github.com/weirstream/weir/internal/base/userdata"
 )
@@ -63,6 +64,12 @@ type unknownZone struct {
 func (e unknownZone) Error() string {
 	return fmt.Sprintf("the zone %s has no %s, and abbreviations are ambiguous: set file.TimeLayout(%q, zone) with the file's zone from time.LoadLocation", e.zone, e.name, e.layout)
 }
+
+// csvTimes makes the library read times as a csvPlan does.
+var csvTimes = csvutil.UnmarshalFunc(func(text []byte, t *time.Time) (err error) {
+	*t, err = jsonplan.ParseTime(text)
+	return err
+})
 
 // zoned are layouts of unambiguous times.
 var zoned = []string{

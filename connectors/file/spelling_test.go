@@ -2,6 +2,7 @@ package file
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -255,6 +256,32 @@ func TestLineNumbers(t *testing.T) {
 				if want := fmt.Sprintf("%s, line %d, \"oh", path, bad); err == nil || !strings.Contains(err.Error(), want) {
 					t.Errorf("%s: %v, want %s", charset, err, want)
 				}
+			}
+		}
+	}
+}
+
+// TestOffsetsAreFixedZones uses the offset of the host, for which the library returns time.Local.
+func TestOffsetsAreFixedZones(t *testing.T) {
+	type row struct {
+		At    time.Time  `csv:"at"`
+		Maybe *time.Time `csv:"maybe"`
+	}
+	at := time.Date(2026, 3, 2, 0, 30, 0, 0, time.Local)
+	// The second spelling is left to the library.
+	for _, layout := range []string{"2006-01-02T15:04:05-07:00", "2006-01-02 15:04:05-07:00"} {
+		text := at.Format(layout)
+		path := filepath.Join(t.TempDir(), "times.csv")
+		if err := os.WriteFile(path, []byte("at,maybe\n"+text+","+text+"\n"+text+",\n"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		got, err := readAll(t, CSV[row](path), 9)
+		if err != nil || len(got) != 2 || got[0].Maybe == nil || got[1].Maybe != nil {
+			t.Fatalf("%s: %v, %v", text, got, err)
+		}
+		for _, read := range []time.Time{got[0].At, *got[0].Maybe, got[1].At} {
+			if !read.Equal(at) || read.Location() == time.Local {
+				t.Errorf("%s is read as %v in %v", text, read, read.Location())
 			}
 		}
 	}

@@ -81,7 +81,7 @@ func Records(opts ...SourceOption) *SourceOf[Record] {
 
 func record(r *kgo.Record) (Record, error) {
 	v := Record{
-		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Time: r.Timestamp, Key: r.Key, Value: r.Value, Tombstone: r.Value == nil,
+		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Time: r.Timestamp.UTC(), Key: r.Key, Value: r.Value, Tombstone: r.Value == nil,
 	}
 	if len(r.Headers) > 0 {
 		v.Headers = make([]Header, len(r.Headers))

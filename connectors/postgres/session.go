@@ -39,7 +39,7 @@ func newConnector(c *pgx.ConnConfig) connector {
 	connect := func(c pgx.ConnConfig) driver.Connector {
 		return stdlib.GetConnector(c, stdlib.OptionAfterConnect(func(_ context.Context, c *pgx.Conn) error {
 			refuseInexact(c.TypeMap())
-			keepInstants(c.TypeMap())
+			instantsInUTC(c.TypeMap())
 			return nil
 		}))
 	}

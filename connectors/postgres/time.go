@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
 )
@@ -32,31 +33,8 @@ func withEra(v any) any {
 	return fmt.Sprintf("%04d%s BC", 1-year, m[2])
 }
 
-// keepInstants makes the driver return a time in UTC if the offset of the local zone has seconds, as most
-// had before 1900. The text of such a time, which a string field gets, would lack them.
-func keepInstants(m *pgtype.Map) {
-	m.RegisterType(&pgtype.Type{Name: "timestamptz", OID: pgtype.TimestamptzOID, Codec: instants{&pgtype.TimestamptzCodec{}}})
-}
-
-type instants struct{ pgtype.Codec }
-
-// PlanScan implements pgtype.Codec.
-func (c instants) PlanScan(m *pgtype.Map, oid uint32, format int16, target any) pgtype.ScanPlan {
-	inner := c.Codec.PlanScan(m, oid, format, target)
-	if _, ok := target.(*pgtype.Timestamptz); !ok || inner == nil {
-		return inner
-	}
-	return instantPlan{inner}
-}
-
-type instantPlan struct{ pgtype.ScanPlan }
-
-// Scan implements pgtype.ScanPlan.
-func (p instantPlan) Scan(src []byte, target any) error {
-	err := p.ScanPlan.Scan(src, target)
-	t := &target.(*pgtype.Timestamptz).Time
-	if _, offset := t.Zone(); offset%60 != 0 {
-		*t = t.UTC()
-	}
-	return err
+// instantsInUTC makes the driver return a timestamptz in UTC instead of the local zone, which may differ
+// from host to host.
+func instantsInUTC(m *pgtype.Map) {
+	m.RegisterType(&pgtype.Type{Name: "timestamptz", OID: pgtype.TimestamptzOID, Codec: &pgtype.TimestamptzCodec{ScanLocation: time.UTC}})
 }

@@ -47,7 +47,7 @@ func readWith[T any](f format.Decoder[T]) func(string, *amqp.Delivery) (T, error
 // Messages returns a source of whole messages.
 func Messages(opts ...SourceOption) *SourceOf[Message] {
 	return &SourceOf[Message]{config: newSourceConfig(opts), read: func(queue string, d *amqp.Delivery) (Message, error) {
-		return Message{queue, d.MessageId, d.Exchange, d.RoutingKey, d.Timestamp, d.Headers, d.Body}, nil
+		return Message{queue, d.MessageId, d.Exchange, d.RoutingKey, d.Timestamp.UTC(), d.Headers, d.Body}, nil
 	}}
 }
 

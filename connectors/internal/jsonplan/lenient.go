@@ -26,12 +26,39 @@ func NewLenient(zone *time.Location) *Lenient {
 	return l
 }
 
-// Unmarshal decodes b with the library. If l is nil, it is json.Unmarshal.
+// Unmarshal decodes b with the library. If l is nil, it accepts what json.Unmarshal accepts.
 func (l *Lenient) Unmarshal(b []byte, v any) error {
 	if l == nil {
-		return json.Unmarshal(b, v)
+		return json.Unmarshal(b, v, fixedZones)
 	}
 	return json.Unmarshal(b, v, l.options)
+}
+
+// fixedZones makes the library read times as ParseTime does.
+var fixedZones = json.WithUnmarshalers(json.UnmarshalFromFunc(func(d *jsontext.Decoder, t *time.Time) error {
+	if d.PeekKind() != '"' {
+		return errors.ErrUnsupported
+	}
+	parsed, ok := strictTime(peekText(d))
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	*t = parsed
+	return d.SkipValue()
+}))
+
+// strictTime reads the text of a time in the strict form of RFC 3339.
+func strictTime(text []byte) (time.Time, bool) {
+	var room [len(`"`+time.RFC3339Nano+`"`) + padding]byte
+	n := len(text) + 2
+	if n+padding > len(room) {
+		return time.Time{}, false
+	}
+	room[0], room[n-1] = '"', '"'
+	copy(room[1:], text)
+	s := scanner{in: room[:n+padding], bad: n + 1}
+	t, end := s.time(0)
+	return t, end == n
 }
 
 // unmarshalValue reads a time or an integer. It leaves other values to the library, and so the

@@ -129,7 +129,7 @@ func TestLenientOnlyAdds(t *testing.T) {
 			checkDecode(t, &s, plan, typ, text)
 			checkDecode(t, &s, plan, typ, g.mutate(text))
 			want := reflect.New(typ).Interface()
-			if json.Unmarshal([]byte(text), want) != nil {
+			if (*Lenient)(nil).Unmarshal([]byte(text), want) != nil {
 				continue
 			}
 			s.watch.Inspect(text)

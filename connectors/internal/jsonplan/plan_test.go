@@ -99,7 +99,7 @@ func rootType(seed uint64) (*generator, reflect.Type) {
 	return g, g.structure(1 + g.IntN(3))
 }
 
-// setLocal makes one of the generated offsets the local one. Parsing treats it differently.
+// setLocal makes one of the generated offsets the local one. The library treats it differently.
 func setLocal(t testing.TB) {
 	local := time.Local
 	time.Local = time.FixedZone("local", 3600)
@@ -107,6 +107,32 @@ func setLocal(t testing.TB) {
 }
 
 var seeds = flag.Uint64("seeds", 600, "the number of generated types")
+
+// TestTimesIgnoreTheLocalZone covers the plan, the library, and the library's own check of a text.
+func TestTimesIgnoreTheLocalZone(t *testing.T) {
+	setLocal(t)
+	g := newGenerator(0, true)
+	for range 2000 {
+		text := g.json(reflect.TypeFor[time.Time](), 0)
+		for _, text := range []string{text, g.mutate(text), `"2026-03-02T00:30:00+01:00"`} {
+			var got, want time.Time
+			err, wantErr := (*Lenient)(nil).Unmarshal([]byte(text), &got), json.Unmarshal([]byte(text), &want)
+			if (err == nil) != (wantErr == nil) || got.Format(time.RFC3339Nano) != want.Format(time.RFC3339Nano) {
+				t.Fatalf("%s: got %v, %v, want %v, %v", text, got, err, want, wantErr)
+			}
+		}
+	}
+	const text = "2026-03-02T00:30:00+01:00"
+	var library time.Time
+	err := (*Lenient)(nil).Unmarshal([]byte(`"`+text+`"`), &library)
+	planned, _ := strictTime([]byte(text))
+	parsed, _ := ParseTime([]byte(text))
+	for _, got := range []time.Time{library, planned, parsed} {
+		if err != nil || got.String() != "2026-03-02 00:30:00 +0100 +0100" {
+			t.Errorf("got %v, %v", got, err)
+		}
+	}
+}
 
 // TestDecode also checks that usual types and input take the fast path.
 func TestDecode(t *testing.T) {

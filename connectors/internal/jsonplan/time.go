@@ -15,7 +15,7 @@ func pairs(w uint64, pattern string, separators uint64) (uint64, bool) {
 	return w*10 + w>>8, (w+0x76*ones|w)&highs|w&separators == 0
 }
 
-// time reads a string in the strict form of RFC 3339, with the result of time.Time.UnmarshalText.
+// time reads a string in the strict form of RFC 3339, with the result of ParseTime.
 func (s *scanner) time(i int) (time.Time, int) {
 	b := s.in
 	date, ok1 := pairs(b.word(i+1), "0000-00-", 0xff0000ff00000000)
@@ -47,11 +47,25 @@ func (s *scanner) time(i int) (time.Time, int) {
 	if b[i] == '-' {
 		offset = -offset
 	}
-	t := time.Unix(seconds-offset, int64(nanos)).In(time.Local)
-	if _, local := t.Zone(); local != int(offset) {
-		t = t.In(time.FixedZone("", int(offset)))
+	return time.Unix(seconds-offset, int64(nanos)).In(fixedZone(int(offset))), i + 7
+}
+
+// fixedZone returns the location of a time whose text has an offset.
+func fixedZone(offset int) *time.Location {
+	if offset == 0 {
+		return time.UTC
 	}
-	return t, i + 7
+	return time.FixedZone("", offset)
+}
+
+// ParseTime is time.Time.UnmarshalText with a result that is the same on each host. The library returns
+// time.Local if the offset happens to be that of the host, and with it the host's names and summer time.
+func ParseTime(text []byte) (t time.Time, err error) {
+	if err := t.UnmarshalText(text); err != nil {
+		return time.Time{}, err
+	}
+	_, offset := t.Zone()
+	return t.In(fixedZone(offset)), nil
 }
 
 // days returns the number of days since 1970. The month may be 13. It counts years from March, so

@@ -62,7 +62,7 @@ func Value(dst []byte, v any) []byte {
 		return Bytes(dst, []byte(v))
 	case int64:
 		return strconv.AppendInt(dst, v, 10)
-	case time.Time: // drivers return it in the local zone, which may differ between workers
+	case time.Time: // a driver may return it in the local zone, which may differ between workers
 		return Bytes(dst, v.UTC().AppendFormat(nil, time.RFC3339Nano))
 	}
 	if p := reflect.ValueOf(v); p.Kind() == reflect.Pointer && !p.IsNil() {
