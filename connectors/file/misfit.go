@@ -224,20 +224,16 @@ func unfitTime(field string, at time.Time, unit time.Duration) error {
 	return fmt.Errorf("%s is %v, and its column of nanoseconds ends in 2262: give the field the tag `parquet:\",timestamp(microsecond)\"`", field, userdata.Of(at))
 }
 
-// dayOf returns the date of a time in days since 1970; see Zone. Where clocks skip midnight, a day
-// begins at another time, so that is found by comparing the date with that of the moment before.
+// dayOf returns the date of a time in days since 1970; see Zone.
 func dayOf(at time.Time, zone *time.Location) int32 {
-	local := func(at time.Time) int32 {
-		const day = 24 * 60 * 60
-		_, offset := at.Zone()
-		seconds := at.Unix() + int64(offset)
-		return int32((seconds - (seconds%day+day)%day) / day)
+	switch {
+	case at.IsZero():
+		at = time.Time{}
+	case zone != nil:
+		at = at.In(zone)
 	}
-	if zone != nil && !at.IsZero() {
-		return local(at.In(zone))
-	}
-	if at.Location() != time.UTC && local(at) != local(at.Add(-1)) {
-		return local(at)
-	}
-	return local(at.UTC())
+	const day = 24 * 60 * 60
+	_, offset := at.Zone()
+	seconds := at.Unix() + int64(offset)
+	return int32((seconds - (seconds%day+day)%day) / day)
 }

@@ -232,15 +232,16 @@ func TestParquetDays(t *testing.T) {
 		want string
 	}{
 		{midnight, nil, "2026-03-04"},
-		{midnight.Add(time.Minute), nil, "2026-03-03"},
+		{midnight.Add(time.Minute), nil, "2026-03-04"},
 		{midnight.UTC(), nil, "2026-03-03"},
 		{midnight.UTC(), berlin, "2026-03-04"},
 		{midnight.Add(time.Minute).UTC(), berlin, "2026-03-04"},
-		{time.Date(2026, 3, 4, 23, 0, 0, 0, newYork), nil, "2026-03-05"},
+		{time.Date(2026, 3, 4, 23, 0, 0, 0, newYork), nil, "2026-03-04"},
 		{time.Date(2026, 3, 4, 19, 0, 0, 0, newYork).UTC(), newYork, "2026-03-04"},
 		{time.Date(2024, 3, 31, 1, 0, 0, 0, zone("Asia/Beirut")), nil, "2024-03-31"}, // that day had no midnight
 		{time.Unix(-1, 0).UTC(), nil, "1969-12-31"},
 		{time.Time{}, newYork, "0001-01-01"},
+		{time.Time{}.In(newYork), nil, "0001-01-01"},
 	} {
 		got, err := readAll(t, Parquet[row](written(t, []row{{c.at}}, Zone(c.zone))), 9)
 		if err != nil || len(got) != 1 || got[0].Day.Format(time.DateOnly) != c.want {

@@ -12,9 +12,8 @@ type valueConfig struct {
 
 // Zone makes ParquetSink write to a DATE column the date that a time has in zone.
 //
-// Without it, a time at midnight in its own zone is that day, and any other time has its date in
-// UTC. But a time loses its zone when it is sent to another worker or kept in state, so local days
-// need this option unless the sink directly follows the operator that makes them.
+// Without it, a time has the date of its own location. Operators get keys in UTC, so a local day that
+// comes from a key needs this option.
 func Zone(zone *time.Location) SinkOption {
 	return sinkOption(func(c *sinkConfig) { c.values.zone = zone })
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/connectors/internal/keyed"
 	"github.com/weirstream/weir/connectors/internal/rowtype"
 	"github.com/weirstream/weir/stream"
@@ -13,13 +14,16 @@ import (
 // Changes returns the format of a compacted Kafka topic: a record's key is the key of a row, its value
 // is the row, and a tombstone deletes the row. Changes that are read are an Update or a Delete, without
 // Old. A record without a key is an error. Only kafka.Source and kafka.Sink can use the format.
+//
+// The times in a key are written in UTC, so that a tombstone has the same bytes as the key of its row.
 func Changes[K comparable, V any](key Format[K], row Format[V]) Format[stream.Change[K, V]] {
-	return changesFormat[K, V]{key, row}
+	return changesFormat[K, V]{key, row, codec.Canonical[K]()}
 }
 
 type changesFormat[K comparable, V any] struct {
-	key Format[K]
-	row Format[V]
+	key       Format[K]
+	row       Format[V]
+	canonical func(K) K // may be nil
 }
 
 var (
@@ -37,7 +41,7 @@ func (f changesFormat[K, V]) Check() error {
 
 // WithWarnings implements rowtype.Warner.
 func (f changesFormat[K, V]) WithWarnings(w *rowtype.Warnings) any {
-	return changesFormat[K, V]{rowtype.WithWarnings(f.key, w), rowtype.WithWarnings(f.row, w)}
+	return changesFormat[K, V]{rowtype.WithWarnings(f.key, w), rowtype.WithWarnings(f.row, w), f.canonical}
 }
 
 func (changesFormat[K, V]) Decode([]byte) (c stream.Change[K, V], _ error) { return c, errOnlyValues }
@@ -73,6 +77,9 @@ func decodeWith[T any](f Format[T], header, b []byte) (T, error) {
 
 // AppendKeyed implements keyed.Encoder.
 func (f changesFormat[K, V]) AppendKeyed(key, value []byte, c stream.Change[K, V]) (_, _ []byte, err error) {
+	if f.canonical != nil {
+		c.Key = f.canonical(c.Key)
+	}
 	switch key, err = f.key.Append(key, c.Key); {
 	case err != nil:
 		return nil, nil, fmt.Errorf("the key of a change: %w", err)

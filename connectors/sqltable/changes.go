@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/internal/rowtype"
 	"github.com/weirstream/weir/operator"
@@ -25,6 +26,8 @@ import (
 // the value of the one column, or a struct with a field for each. For a weir.Pair, name the columns
 // of its left key and then those of its right key. The other columns come from the struct V, which need
 // not have the key, and may be struct{}. The database user also needs DELETE, and SELECT on the key.
+//
+// A time in a key is an instant, so a DATE column of the key gets its date in UTC. Local days need Zone.
 //
 // At its start the sink warns of constraints, collations and policies that can lose, block or keep rows.
 //
@@ -44,7 +47,12 @@ func ChangeSink[K comparable, V any](db Database, table string, opts ...SinkOpti
 		return columns.in(reflect.ValueOf(&c.Key).Elem(), reflect.ValueOf(&c.Row).Elem())
 	}
 	s.deletes = func(c stream.Change[K, V]) bool { return c.Kind == stream.Delete }
-	s.trim = func(c *stream.Change[K, V]) { c.Old = nil }
+	canonical := codec.Canonical[K]()
+	s.normalize = func(c *stream.Change[K, V]) {
+		if c.Old = nil; canonical != nil {
+			c.Key = canonical(c.Key)
+		}
+	}
 	return s
 }
 

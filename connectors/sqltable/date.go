@@ -117,10 +117,10 @@ func (t *target) warnOfMovedDates() {
 // dayOf returns the date of t as a midnight in UTC; see Zone. zone may be nil.
 func dayOf(t time.Time, zone *time.Location) time.Time {
 	switch {
-	case zone != nil && !t.IsZero():
+	case t.IsZero():
+		return time.Time{}
+	case zone != nil:
 		t = t.In(zone)
-	case !beginsDay(t):
-		t = t.UTC()
 	}
 	year, month, day := t.Date()
 	return time.Date(year, month, day, 0, 0, 0, 0, time.UTC)

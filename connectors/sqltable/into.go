@@ -37,8 +37,9 @@ type Target[K comparable, V any] struct {
 
 // rowCoder encodes the changes of a Target.
 type rowCoder[K comparable, V any] struct {
-	codec  codec.Codec[rowChange[K, V]]
-	layout int64
+	codec     codec.Codec[rowChange[K, V]]
+	layout    int64
+	canonical func(K) K // may be nil
 }
 
 // Into returns the Target for a table whose key has the columns keys. K and V are mapped to columns
@@ -57,6 +58,9 @@ func (t *Target[K, V]) Write(c stream.Change[K, V]) Row {
 		}
 	}
 	change := rowChange[K, V]{Key: c.Key}
+	if coder.canonical != nil { // the sink compares keys by their bytes
+		change.Key = coder.canonical(c.Key)
+	}
 	if c.Kind != stream.Delete {
 		change.Row = &c.Row
 	}
@@ -69,7 +73,7 @@ func (t *Target[K, V]) useTypes(types *codec.Types) (*rowCoder[K, V], error) {
 	if err != nil {
 		return nil, err
 	}
-	coder := &rowCoder[K, V]{c, hashOf(string(c.Schema()))}
+	coder := &rowCoder[K, V]{c, hashOf(string(c.Schema())), codec.Canonical[K]()}
 	t.coder.Store(coder)
 	return coder, nil
 }

@@ -59,9 +59,8 @@ func FenceTable(name string) SinkOption {
 
 // Zone makes a sink write to a DATE column the date that a time has in zone.
 //
-// Without it, a time at midnight in its own zone is that day, and any other time has its date in
-// UTC. But a time loses its zone when it is sent to another worker or kept in state, so local days
-// need this option unless Sink directly follows the operator that makes them.
+// Without it, a time has the date of its own location. The times in the key of a change are in UTC,
+// so local days as keys need this option.
 //
 // The zone applies to all DATE columns of the sink that ZoneOf does not name. A DATE from a source is a
 // midnight in UTC, and becomes the day before in a zone to the west. The sink warns of such a column.
@@ -123,9 +122,9 @@ type sink[T any] struct {
 	err    error // error in the arguments
 
 	// Only a ChangeSink has these. Its first columns are the key, and row returns only those for a
-	// delete. trim clears what the log does not need.
-	deletes func(T) bool
-	trim    func(*T)
+	// delete. normalize clears what the log does not need, and gives equal keys one form.
+	deletes   func(T) bool
+	normalize func(*T)
 }
 
 func newSink[T any](db Database, table string, columns []string, row func([]any, T) []any, err error, opts []SinkOption) *sink[T] {
@@ -186,8 +185,7 @@ func (s *sink[T]) NewWriter(setup *operator.Setup) (operator.Writer[T], error) {
 		return nil, err
 	}
 	w.log, w.logHooks = log, log.(logHooks)
-	w.codec, err = codec.ForRecords[T](setup.Types())
-	return w, err
+	return w, nil
 }
 
 // target writes the batches of one subtask to the table.

@@ -24,7 +24,7 @@ import (
 // The sink has one subtask. A table must be empty when the sink first gets it, and nothing else may
 // write to it. The sink deletes changed rows and inserts them again, so it refuses triggers, columns
 // without a field, and foreign keys from or to other tables. It also refuses a snapshot that is older
-// than the tables. Without Zone, a DATE column gets the date that a time has in UTC.
+// than the tables. The times in keys are in UTC, so local days as keys need Zone.
 func Transactions(db Database, targets ...SinkOption) operator.Sink[Row] {
 	return &transactionSink{db, newSinkConfig(targets)}
 }

@@ -3,9 +3,7 @@ package sqltable
 import (
 	"fmt"
 	"reflect"
-	"time"
 
-	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/wal"
 	"github.com/weirstream/weir/internal/base/advice"
@@ -33,7 +31,6 @@ type writer[T any] struct {
 	log   operator.Writer[T]
 	sink  *sink[T]
 	setup *operator.Setup
-	codec codec.Codec[T]
 	typed *typedTarget[T] // set by Open
 	watch *lossWatch      // nil unless the sink is a ChangeSink
 
@@ -57,20 +54,15 @@ func (w *writer[T]) Commit(id stream.CheckpointID) error {
 
 // Write implements operator.Writer.
 func (w *writer[T]) Write(v T) error {
-	w.record = v
-	err := w.check()
+	err := w.check(v)
 	if err != nil { // the table may have been altered
 		if err := w.typed.target.describe(w.typed.target.pool.rt.Context); err != nil {
 			return fmt.Errorf("write to table %s: %w", w.sink.table, err)
 		}
-		w.record = v // check has changed it
-		err = w.check()
+		err = w.check(v)
 	}
 	if err != nil {
 		return w.typed.target.refuseRecord(err)
-	}
-	if w.sink.trim != nil {
-		w.sink.trim(&w.record)
 	}
 	return w.log.Write(w.record)
 }
@@ -87,9 +79,12 @@ func (t *target) refuseRecord(cause error) error {
 	return poison.OfRecord(operator.Fatal(err))
 }
 
-// check checks w.record. The log does not keep the zones of times, so check also replaces the times
-// for DATE columns by their dates.
-func (w *writer[T]) check() error {
+// check checks v, and sets w.record to what the log keeps of it. There the times for DATE columns are
+// their dates; see insertion.dated.
+func (w *writer[T]) check(v T) error {
+	if w.record = v; w.sink.normalize != nil {
+		w.sink.normalize(&w.record)
+	}
 	columns := w.typed.statement(w.record, w.typed.target.insert).described
 	for i, f := range w.fields[:min(len(w.fields), len(columns))] {
 		c := &columns[i]
@@ -108,31 +103,9 @@ func (w *writer[T]) check() error {
 		return errValues(len(w.row), len(columns))
 	}
 	for i, v := range w.row {
-		c := &columns[i]
-		err := c.check(reflect.ValueOf(v))
-		if err == nil && c.Kind == dialect.Date && c.zone == nil {
-			err = w.keepsDay(i)
-		}
-		if err != nil {
+		if err := columns[i].check(reflect.ValueOf(v)); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// keepsDay returns an error if the function of a RowSink will return another date for column i
-// when it gets the record from the log.
-func (w *writer[T]) keepsDay(i int) error {
-	day := withDays(w.row[i], nil)
-	if reflect.DeepEqual(day, withDays(w.row[i], &dateZone{time.UTC, settled})) {
-		return nil
-	}
-	logged, _, err := w.codec.Decode(w.codec.Append(nil, w.record))
-	if err != nil {
-		return err
-	}
-	if row := w.sink.row(nil, logged); i < len(row) && reflect.DeepEqual(day, withDays(row[i], nil)) {
-		return nil
-	}
-	return &valueError{w.sink.columns[i], fmt.Errorf("%v is a midnight in a zone that checkpoints do not keep; name the zone with sqltable.Zone", w.row[i])}
 }

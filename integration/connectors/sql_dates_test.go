@@ -78,6 +78,18 @@ func (s *server) testCopiedDates(t *testing.T) {
 			sqlErrorHas(t, fmt.Errorf("%q", a.monitor.warnings), "empty the table")
 		}
 	}
+
+	// It also does if the keys are the same instant in two zones.
+	local := time.Date(2026, 3, 10, 0, 0, 0, 0, east)
+	changes = []stream.Change[time.Time, cell]{upserted(local, 1), upserted(copied.AddDate(0, 0, 1), 2), deleted(local.UTC())}
+	s.create(t, "zoned_keys", "k DATE PRIMARY KEY, v INT")
+	sink := sqltable.ChangeSink[time.Time, cell](s.Database(servers.SQLLogin), "zoned_keys", sqltable.Upsert("k"))
+	a := must(startAttempt(t, &scripted[time.Time]{sink, changes}, &memoryFiles{}, attemptID{"instants", 1, 0, 1}))
+	a.snapshot(1, row(0), row(1), row(2))
+	a.mustCommit(1)
+	if got := s.read(t, "SELECT CONCAT(k, '') FROM zoned_keys"); !slices.Equal(got, []string{"2026-03-11"}) {
+		t.Errorf("after a delete in another zone the keys are %q", got)
+	}
 }
 
 // testWholeZones has a view by local day and copied dates in one sink, and follows its advice.

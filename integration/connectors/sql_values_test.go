@@ -64,7 +64,8 @@ func (s *server) testDates(t *testing.T) {
 		zone *time.Location
 		want string
 	}{
-		{midnight.Add(time.Minute), nil, "2026-03-09"},
+		{midnight.Add(time.Minute), nil, "2026-03-10"},
+		{midnight.UTC(), nil, "2026-03-09"},
 		{midnight.UTC(), berlin, "2026-03-10"},
 		{midnight, time.FixedZone("west", -5*60*60), "2026-03-09"},
 		{midnight.Add(time.Minute).UTC(), berlin, "2026-03-10"},
@@ -89,10 +90,10 @@ func (s *server) testDates(t *testing.T) {
 	plain := func(dst []any, at time.Time) []any { return append(dst, at) }
 	local := func(dst []any, at time.Time) []any { return append(dst, at.In(berlin)) }
 	s.create(t, "daily", columns)
-	sqlErrorHas(t, writeOne(t, sqltable.RowSink(d, "daily", []string{"day"}, plain), "plain", midnight), "column day: ", "sqltable.Zone")
-	err := errors.Join(writeOne(t, sqltable.RowSink(d, "daily", []string{"day"}, plain, sqltable.Zone(berlin)), "zoned", midnight),
+	err := errors.Join(writeOne(t, sqltable.RowSink(d, "daily", []string{"day"}, plain), "plain", midnight),
+		writeOne(t, sqltable.RowSink(d, "daily", []string{"day"}, plain, sqltable.Zone(berlin)), "zoned", midnight),
 		writeOne(t, sqltable.RowSink(d, "daily", []string{"day"}, local), "local", midnight))
-	if got := s.read(t, "SELECT CONCAT(day, '') FROM daily"); err != nil || !slices.Equal(got, []string{"2026-03-10", "2026-03-10"}) {
+	if got := s.read(t, "SELECT CONCAT(day, '') FROM daily"); err != nil || !slices.Equal(got, []string{"2026-03-10", "2026-03-10", "2026-03-10"}) {
 		t.Errorf("RowSink: %q, %v", got, err)
 	}
 }
