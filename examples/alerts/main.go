@@ -89,7 +89,7 @@ func (w *watch) Process(c *weir.Ctx[string], r Reading, out *weir.Collector[Aler
 		c.TimerAt(r.At.Add(w.hold))
 	case r.Celsius <= w.limit && hot:
 		if _, known := w.known.Get(); !known && r.At.Sub(since) > w.hold {
-			out.Emit(Alert{c.Key(), since.UTC()})
+			out.Emit(Alert{c.Key(), since})
 		}
 		c.DeleteTimer(since.Add(w.hold))
 		w.since.Clear()
@@ -101,7 +101,7 @@ func (w *watch) Process(c *weir.Ctx[string], r Reading, out *weir.Collector[Aler
 // OnTimer reports a machine that has not cooled down in the meantime.
 func (w *watch) OnTimer(c *weir.Ctx[string], out *weir.Collector[Alert]) error {
 	since, _ := w.since.Get()
-	out.Emit(Alert{c.Key(), since.UTC()})
+	out.Emit(Alert{c.Key(), since})
 	w.known.Set(true)
 	return nil
 }

@@ -72,7 +72,7 @@ func build(env *weir.Env) error {
 		KeyBy(func(c Count) time.Time { return c.End }).
 		Window(window.Tumbling(size)).
 		Fold("rank", []Count{}, func(top []Count, c Count) []Count { return best(*n, append(top, c)) },
-			func(end time.Time, _ window.Span, top []Count) Ranking { return Ranking{end.UTC(), top} },
+			func(end time.Time, _ window.Span, top []Count) Ranking { return Ranking{end, top} },
 			weir.Merge(func(a, b []Count) []Count { return best(*n, append(a, b...)) })).
 		Print()
 	return nil
