@@ -17,8 +17,8 @@ var (
 )
 
 // filler returns a function that replaces the nil slices and maps in a value of type t by empty
-// ones, or nil if there can't be any. The drivers write nil as NULL, and checkpoints do not
-// distinguish it from empty. Types that convert themselves, such as net.IP, are left alone.
+// ones, or nil if there can't be any. The drivers write nil as NULL, which sinks do only for
+// a nil pointer. Types that convert themselves, such as net.IP, are left alone.
 func filler(t reflect.Type, depth int) func(reflect.Value) {
 	const maxDepth = 4 // types may be recursive
 	if depth > maxDepth || t.Implements(valuerType) {
