@@ -52,21 +52,3 @@ func TestKeysOfChangesAreInstants(t *testing.T) {
 		t.Errorf("ChangeSink logs the key %v", upsert.Key)
 	}
 }
-
-func TestLookupCachesInstants(t *testing.T) {
-	l := Lookup[time.Time, struct{ N int64 }](paper{}, "days", "day", CacheFor(time.Hour))
-	midnight := time.Date(2026, 3, 10, 0, 0, 0, 0, tokyo)
-	noon := midnight.Add(12 * time.Hour)
-	for _, key := range []time.Time{midnight.UTC(), noon.UTC()} {
-		a, _ := l.result(key)
-		a.until = time.Now().Add(time.Hour)
-		close(a.ready)
-	}
-	// A query fails, because there is no database.
-	if _, err := l.All(t.Context(), noon); err != nil {
-		t.Errorf("the same instant in another zone is not cached: %v", err)
-	}
-	if _, err := l.All(t.Context(), midnight); err == nil {
-		t.Error("a local day has got the rows of its instant")
-	}
-}

@@ -90,6 +90,24 @@ func (g *group) restore() {
 	}
 }
 
+// layoutOf returns the layout that r has in the log, or nil if r is of no table of the sink. A row that was
+// in flight in the restored checkpoint has the layout of the earlier program.
+func (g *group) layoutOf(r Row) (*storedLayout, error) {
+	m := g.byName[r.Table]
+	switch {
+	case m == nil:
+		return nil, nil
+	case m.layout == r.Layout:
+		return m.logged, nil
+	}
+	for i := range m.state.Layouts {
+		if l := &m.state.Layouts[i]; hashOf(string(l.Schema)) == r.Layout {
+			return l, g.layouts[l.ID].check()
+		}
+	}
+	return nil, nil
+}
+
 // neverWritten reports whether the table is certain to be empty according to the restored state.
 func (g *group) neverWritten(m *member) bool {
 	return m.state.Version.Checkpoint == 0 && len(g.waiting) == 0
@@ -139,10 +157,8 @@ func (g *group) finishBatch() {
 
 // decode passes a row of the log to mapping.decode.
 func (l *loggedLayout) decode(change []byte) (deleted bool, err error) {
-	if !l.checked {
-		if err := l.check(); err != nil {
-			return false, operator.Fatal(err)
-		}
+	if err := l.check(); err != nil {
+		return false, operator.Fatal(err)
 	}
 	if l.move != nil {
 		change, _, err = l.move(nil, change)
@@ -158,6 +174,9 @@ func (l *loggedLayout) decode(change []byte) (deleted bool, err error) {
 
 // check applies the rules that package wal has for records of an earlier program.
 func (l *loggedLayout) check() (err error) {
+	if l.checked {
+		return nil
+	}
 	m, p := l.member, l.member.target.pool
 	rows := "rows of the previous program for table " + m.table
 	l.move, err = m.from(l.schema)

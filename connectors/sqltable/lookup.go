@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/internal/exact"
 	"github.com/weirstream/weir/internal/base/userdata"
@@ -76,7 +75,6 @@ func Lookup[K comparable, R any](db Database, table, column string, opts ...Look
 	for _, o := range opts {
 		o.applyLookup(&l.config)
 	}
-	l.canonical = codec.Canonical[K]()
 	l.columns, l.err = columnsOf(reflect.TypeFor[R]())
 	switch {
 	case db == nil:
@@ -103,8 +101,6 @@ type LookupOf[K comparable, R any] struct {
 	columns  columns
 	text     string
 	err      error // error in the arguments of Lookup
-
-	canonical func(K) K // lets equal keys share an entry of the cache; may be nil
 
 	connect sync.Once
 	pool    *pool
@@ -148,9 +144,6 @@ func (l *LookupOf[K, R]) All(ctx context.Context, key K) ([]R, error) {
 	if l.config.ttl <= 0 {
 		return l.ask(ctx, key)
 	}
-	if l.canonical != nil && !isLocalMidnight(key) {
-		key = l.canonical(key)
-	}
 	a, mine := l.result(key)
 	if mine {
 		a.rows, a.err = l.ask(ctx, key)
@@ -170,14 +163,6 @@ func (l *LookupOf[K, R]) All(ctx context.Context, key K) ([]R, error) {
 		return l.ask(ctx, key)
 	}
 	return a.rows, nil
-}
-
-// isLocalMidnight reports whether key is a time at which a day of its own zone begins. For a DATE column
-// that is another key than the same instant in UTC.
-func isLocalMidnight(key any) bool {
-	plain, _ := driver.DefaultParameterConverter.ConvertValue(key) // nil for a type that only the driver knows
-	t, ok := plain.(time.Time)
-	return ok && beginsDay(t) && !beginsDay(t.UTC())
 }
 
 // result returns the cached or pending result for key. If there is none, it returns a new one with

@@ -117,13 +117,14 @@ func (w *transactionWriter) Open() error {
 
 // Write implements operator.Writer.
 func (w *transactionWriter) Write(r Row) error {
-	m := w.group.byName[r.Table]
-	if m == nil || m.layout != r.Layout {
+	logged, err := w.group.layoutOf(r)
+	if err != nil {
+		return operator.Fatal(err)
+	} else if logged == nil {
 		return operator.Fatal(fmt.Errorf("a row for table %q comes from a result of sqltable.Into that was not passed to sqltable.Transactions, "+
 			"which has %s; pass it too", r.Table, w.group.names))
 	}
-	r.Layout = m.logged.ID
-	m.logged.Unfinished = true
+	r.Layout, logged.Unfinished = logged.ID, true
 	return w.log.Write(r)
 }
 

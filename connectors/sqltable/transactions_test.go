@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/connectors/wal"
@@ -65,6 +66,34 @@ func TestTargetWithRegisteredType(t *testing.T) {
 	_, err = m.decode(r.Change)
 	if got := m.values(nil); err != nil || r.Layout != m.layout || !slices.Equal(got, []any{7, opaque{"1.50"}}) {
 		t.Errorf("%+v has the values %v (%v)", r, got, err)
+	}
+}
+
+// A checkpoint of 0.5 has rows in flight whose values are in format 1.
+func TestRowsInFlightOfAnEarlierProgram(t *testing.T) {
+	type paid struct{ At time.Time }
+	mapping, err := Into[int, paid]("paid", "id").mapping(paper{}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	old, _ := codec.Format1[rowChange[int, paid]](nil)
+	g := &group{pool: &pool{rt: &operator.Runtime{}}, state: new(operator.OperatorList[tableState])}
+	m := &member{mapping: mapping, target: &target{pool: g.pool}}
+	g.members, g.byName = []*member{m}, map[string]*member{"paid": m}
+	g.state.Set([]tableState{{"paid", version{1, 2}, []storedLayout{{ID: 3, Schema: old.Schema()}}}})
+	g.restore()
+
+	at := time.Unix(1e9, 0).UTC()
+	r := Row{"paid", hashOf(string(old.Schema())), old.Append(nil, rowChange[int, paid]{7, &paid{at}})}
+	logged, err := g.layoutOf(r)
+	if err != nil || logged == nil {
+		t.Fatalf("the row has the layout %v: %v", logged, err)
+	}
+	if _, err := g.layouts[logged.ID].decode(r.Change); err != nil || !slices.Equal(m.values(nil), []any{7, at}) {
+		t.Errorf("the row has the values %v: %v", m.values(nil), err)
+	}
+	if logged, _ := g.layoutOf(Row{Table: "paid", Layout: 1}); logged != nil {
+		t.Errorf("a row of another Target has the layout %v", logged)
 	}
 }
 
