@@ -1,13 +1,13 @@
 package weirtest
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"path/filepath"
 
+	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
@@ -58,10 +58,11 @@ func (s *setup) dropReplacedState(ctx context.Context, dir string) error {
 func ofCapture(op *metapb.OperatorSnapshot) bool {
 	s := operator.PlanSetup(op.Uid, operator.KeyInfo{})
 	s.SplitList[promise](promises)
-	schema := s.Declared()[0].ValueSchema
+	own, _ := codec.Schema(s.Declared()[0].ValueSchema).Parse()
 	for _, sub := range op.Subtasks {
 		for _, st := range sub.OperatorStates {
-			if st.Name != promises || !bytes.Equal(st.Schema, schema) {
+			stored, _ := codec.Schema(st.Schema).Parse() // it may be of an earlier format
+			if st.Name != promises || stored.TypeName != own.TypeName || stored.Description != own.Description {
 				return false
 			}
 		}

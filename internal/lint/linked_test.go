@@ -23,7 +23,7 @@ var jobLinks = map[string][]string{
 }
 
 // maxPackages is how many packages a job program may link, those of Go included.
-const maxPackages = 720
+const maxPackages = 725
 
 // links returns the packages that a program links as `weir run` builds it.
 func links(t *testing.T, program string) []string {

@@ -118,6 +118,7 @@ var misuse = map[string]string{
 	"integration/robustness/jobs/visits/main.go": "a program with mistakes, for tests",
 
 	"codec/proto.go": "the record has a string that is not UTF-8, and Append returns no error",
+	"codec/walk.go":  "the value would not be the same after decoding, and Append returns no error",
 
 	"statebackend/table/unbound.go": "a state handle is used while the job is built, and its methods return no error",
 }
