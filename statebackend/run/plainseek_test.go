@@ -1,9 +1,11 @@
 package run
 
 import (
+	"bytes"
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -116,6 +118,40 @@ func TestLongKeyEndsPlain(t *testing.T) {
 	for _, o := range []op{{KindSet, long, "v"}, {KindDelete, long, ""}} {
 		if r := write(t, Options{ID: "r", Dir: t.TempDir(), Plain: true, ChunkLong: true}, []op{o}); r.Plain {
 			t.Errorf("kind %d: the run is plain", o.kind)
+		}
+	}
+}
+
+// TestBoundsOfLongKeys: the bounds of a file are short, unless it ends between keys with a long common
+// beginning, and they enclose its keys and no others.
+func TestBoundsOfLongKeys(t *testing.T) {
+	tail := strings.Repeat("x", 5000)
+	for _, c := range []struct {
+		name, last, next string
+		longest          int
+	}{
+		{"different", "a" + tail, "b" + tail, 300},
+		{"highest bytes", "a" + strings.Repeat("\xff", 400) + tail, "b" + tail, 500},
+		{"common beginning", tail[:1000] + "a" + tail, tail[:1000] + "b" + tail, 1100},
+		{"prefix", tail, tail + "x", 5100},
+	} {
+		keys := [][]byte{[]byte(key(1, c.last)), []byte(key(1, c.next))}
+		w, err := NewWriter(Options{ID: "r", Dir: t.TempDir()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = errors.Join(w.Delete(keys[0]), w.closeFile(keys[1]), w.Delete(keys[1]))
+		r, finished := w.Finish()
+		if err := errors.Join(err, finished); err != nil || len(r.Files) != 2 {
+			t.Fatalf("%s: %d files, %v", c.name, len(r.Files), err)
+		}
+		for i, f := range r.Files {
+			if bytes.Compare(f.Smallest, keys[i]) > 0 || bytes.Compare(f.Largest, keys[i]) < 0 || max(len(f.Smallest), len(f.Largest)) > c.longest {
+				t.Errorf("%s: file %d has bounds of %d and %d bytes, which are too long or exclude its key", c.name, i, len(f.Smallest), len(f.Largest))
+			}
+		}
+		if bytes.Compare(r.Files[0].Largest, r.Files[1].Smallest) >= 0 {
+			t.Errorf("%s: the files overlap", c.name)
 		}
 	}
 }

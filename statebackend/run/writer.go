@@ -271,7 +271,7 @@ func (w *Writer) prepare(key []byte) error {
 	}
 	f := w.f
 	if f.smallest == nil {
-		f.smallest = append([]byte{}, key...)
+		f.smallest = bytes.Clone(key[:min(len(key), boundLen(n))])
 	}
 	f.entries++
 	f.prop.Entries++
@@ -280,6 +280,21 @@ func (w *Writer) prepare(key []byte) error {
 	}
 	w.last, w.common = append(w.last[:0], key...), n
 	return nil
+}
+
+// boundLen returns how many bytes of a file's first or last key its bound keeps. Bounds are in
+// _metadata, and so in the memory of the JobManager, whatever the length of the keys. common is the
+// number of bytes that the key shares with the adjacent file's, from which the bound must differ.
+func boundLen(common int) int { return max(256, common+1) }
+
+// upperBound returns last, or a shorter key above it that is below the lower bound for next.
+func upperBound(last, next []byte) []byte {
+	for i := boundLen(commonPrefix(last, next)); i < len(last); i++ {
+		if last[i] < 0xff {
+			return append(last[:i:i], last[i]+1) // the capacity makes append copy
+		}
+	}
+	return bytes.Clone(last)
 }
 
 // bound adds group g to the range of the file and to that of the run.
@@ -340,7 +355,7 @@ func (w *Writer) closeFile(next []byte) error {
 	data, err := f.w.close()
 	w.f = nil
 	// Listed before the error is checked, so that Abort removes the file.
-	file := File{Name: path.Join(w.o.Folder, w.name(number)), Size: f.sink.size, Smallest: f.smallest, Largest: bytes.Clone(w.last)}
+	file := File{Name: path.Join(w.o.Folder, w.name(number)), Size: f.sink.size, Smallest: f.smallest, Largest: upperBound(w.last, next)}
 	w.r.Files = append(w.r.Files, file)
 	if err == nil {
 		err = w.finishFile(f, &w.r.Files[number], data, next == nil && number == 0)
