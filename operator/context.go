@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -10,15 +9,15 @@ import (
 	"unsafe"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/base/invariants"
 	"github.com/weirstream/weir/internal/base/userdata"
+	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
 
 // ErrKey means that a record arrived at a subtask that does not process its key. The key
 // selector is not deterministic, so a restart can't fix this.
-var ErrKey = errors.New("the key selector is not deterministic")
+var ErrKey = statebackend.ErrKey
 
 // Ctx gives a keyed operator the key and time of the current record, and the timers of its
 // key. It is valid during the operator's callbacks only.
@@ -194,8 +193,8 @@ type KeyCursor[K any] struct {
 }
 
 // checkEvery is the number of records between two checks that the producer's hash is that
-// of the key. It finds a key selector that is not deterministic early, and makes the cost
-// of a hash (~5 ns) negligible.
+// of the key. The store checks each record that uses state, so this is for functions that use
+// none. It makes the cost of a hash (~5 ns) negligible.
 const checkEvery = 1024
 
 // NewKeyCursor returns the cursor of the operator to which s belongs. timed means that it
@@ -222,11 +221,11 @@ func NewKeyCursor[K any](s *Setup, c codec.Key[K], timed bool) *KeyCursor[K] {
 func (c *KeyCursor[K]) Ctx() *Ctx[K] { return &c.ctx }
 
 // Set makes k the current key. hash is the hash of its encoding. If the key does not belong
-// to this subtask, Set fails the attempt and returns false. It also returns false if the
-// function of Setup.WatchKeys does.
+// to this subtask, or is new and too long, Set fails the attempt and returns false. It also
+// returns false if the function of Setup.WatchKeys does.
 func (c *KeyCursor[K]) Set(hash uint64, k K) bool {
 	c.ctx.key, c.hash = k, hash
-	if c.left--; c.left < 0 || invariants.Enabled || !c.store.Owns(hash) {
+	if c.left--; c.left < 0 || !c.store.Owns(hash) {
 		c.left = checkEvery
 		if !c.check(hash, k) {
 			return false
@@ -239,7 +238,9 @@ func (c *KeyCursor[K]) Set(hash uint64, k K) bool {
 		c.store.SetWord(hash, c.codec.Word(k))
 	default:
 		c.buf = c.codec.Append(c.buf[:0], k)
-		c.store.SetKey(hash, c.buf)
+		if c.store.SetKey(hash, c.buf); len(c.buf) > statebackend.MaxKeyBytes {
+			return c.store.AdmitLongKey()
+		}
 	}
 	return true
 }
@@ -263,13 +264,12 @@ func (c *KeyCursor[K]) check(hash uint64, k K) bool {
 		c.left = 0
 	}
 	if own := c.codec.Hash(k); own != hash {
-		c.ctx.rt.Fail(fmt.Errorf("operator %q: %w: it gave key %v to a record that was sent here by another key (of key group %d, now %d)",
-			uid, ErrKey, userdata.Of(k), stream.GroupOf(hash), stream.GroupOf(own)))
+		c.ctx.rt.Fail(fmt.Errorf("operator %q, key %s: %w", uid, userdata.Of(c.text()), statebackend.WrongHash(hash, own)))
 		return false
 	}
 	if !c.store.Owns(hash) {
 		c.ctx.rt.Fail(fmt.Errorf("operator %q: record of key %v belongs to key group %d, this subtask owns %v: %w",
-			uid, userdata.Of(k), stream.GroupOf(hash), c.store.Range(), ErrKey))
+			uid, userdata.Of(c.text()), stream.GroupOf(hash), c.store.Range(), ErrKey))
 		return false
 	}
 	if watch := c.ctx.setup.watchKeys; watch != nil {

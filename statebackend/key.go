@@ -22,6 +22,24 @@ const (
 	TimeLen = 8
 )
 
+// MaxKeyBytes is the length of the longest encoded key of a record, and of the longest key within a
+// map. It is far above that of URLs, paths and composite keys, and low enough for what repeats a key:
+// each of its timers, windows and map entries, and the indexes of runs, which stay in memory.
+const MaxKeyBytes = 1 << 20
+
+// KeyTooLong returns the ErrKeyTooLong for a key of n bytes. what names the key.
+func KeyTooLong(what string, n int) error {
+	return fmt.Errorf("%s %w: it has %d bytes, the limit is %d (%d MiB); use an id or a digest as the key, such as sha256.Sum256([]byte(text)), and keep the text in a value",
+		what, ErrKeyTooLong, n, MaxKeyBytes, MaxKeyBytes>>20)
+}
+
+// WrongHash returns the ErrKey for a record that came with the hash sent, and whose key has the hash own.
+func WrongHash(sent, own uint64) error {
+	return fmt.Errorf("%w: the record was sent here by another key (of key group %d, now %d); "+
+		"compute the key only from the record's exported fields, without a clock, a random number, the order of a map or the host's time zone",
+		ErrKey, stream.GroupOf(sent), stream.GroupOf(own))
+}
+
 // Key is a parsed key of a run.
 type Key struct {
 	Group stream.KeyGroup

@@ -48,4 +48,10 @@ var (
 	// ErrCorrupt: bytes of a snapshot or of the cold tier do not decode. The snapshot is damaged, and
 	// recovery falls back to an older one.
 	ErrCorrupt = errors.New("keyed state is corrupt")
+	// ErrMisplaced: a snapshot has an entry in another key group than that of its key. It is an ErrCorrupt.
+	ErrMisplaced = fmt.Errorf("%w: the key selector of an earlier release's job was not deterministic, or used a time's zone", ErrCorrupt)
+	// ErrKey: the key of a record is not the one by which it was sent.
+	ErrKey = errors.New("the key selector is not deterministic")
+	// ErrKeyTooLong: a new key is longer than MaxKeyBytes.
+	ErrKeyTooLong = errors.New("is too long")
 )

@@ -68,7 +68,8 @@ func (s *Store) Ahead(hash, word uint64, enc []byte) {
 	}
 	a := &s.ahead
 	for _, t := range s.states {
-		if !t.wantsAhead(hash, word, enc) {
+		// A slot with a wrong hash would hide that hash from checkHash when the record comes.
+		if !t.wantsAhead(hash, word, enc) || s.hashKey(word, enc) != hash {
 			continue
 		}
 		from := len(a.buf)

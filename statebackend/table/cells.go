@@ -86,7 +86,7 @@ func (t *tbl[V]) wordGetter() func() unsafe.Pointer {
 			g := segs[int(hash>>dirShift)&(len(segs)-1)]
 			for i := hash & g.mask; g.slots[i].meta != 0; i = (i + 1) & g.mask {
 				if sl := &g.slots[i]; sl.key == word {
-					if sl.meta&flagGone != 0 {
+					if (sl.meta^hash&hashMask)&(hashMask|flagGone) != 0 { // a tombstone, or a wrong hash
 						break
 					}
 					return t.found(g, int(i), sl)

@@ -132,7 +132,6 @@ func TestInPlace(t *testing.T) {
 // TestInPlaceComparesKeys: of keys with the same hash, only the stored one is found. The others differ from it
 // in one byte or in their length, or have the bytes of its encoding.
 func TestInPlaceComparesKeys(t *testing.T) {
-	const hash = 7
 	for n := range 40 {
 		for zero := range n + 1 {
 			stored := []byte(strings.Repeat("k", n))
@@ -140,7 +139,7 @@ func TestInPlaceComparesKeys(t *testing.T) {
 				stored[zero] = 0
 			}
 			enc := stringKey{}.Append(nil, string(stored))
-			w := newWorld(t, false, nil)
+			w, hash := newWorld(t, false, nil), xxh3.Hash(enc)
 			w.s.SetKey(hash, enc)
 			w.num.Set(1)
 			find := table.InPlace(w.num)

@@ -52,6 +52,8 @@
 // Handles do not return errors. The Store keeps the first error (Store.Err) and passes it to
 // Options.Fail, which stops the loop before the next record.
 //
+// The store fails at a key whose hash is wrong, and at a new key that is too long (key.go).
+//
 // In a run, keys have the layout of statebackend.Key, and values begin with a statebackend.Envelope.
 // Values of older schemas are converted when they are read (schemalist.go).
 //

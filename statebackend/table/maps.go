@@ -111,7 +111,7 @@ func (m *entries) find(t *tbl[link], read bool) (g *segment[link], at int, hash 
 		t.gen, t.seg, t.at = t.s.gen, g, at
 		return g, at, hash, true
 	}
-	if !read || !t.mayBeCold(g, hash) {
+	if t.s.checkHash(); !read || !t.mayBeCold(g, hash) {
 		return g, at, hash, false
 	}
 	payload, found := t.readCold(m.full)
@@ -204,6 +204,7 @@ func (m *entries) head(t *tbl[link]) (g *segment[link], head *link) {
 	if i, ok := g.findBytes(t.s.hash, m.full[:m.key], flagHead); ok {
 		return g, &g.slots[i].val
 	}
+	t.s.checkHash()
 	return g, nil
 }
 
@@ -223,6 +224,9 @@ func (m *entries) Damaged(err error) { m.t.s.damaged(&m.t.d, err) }
 
 func (m *entries) Set(full, value []byte) {
 	m.full = full
+	if len(full)-m.key > statebackend.MaxKeyBytes && !m.admitLongKey() {
+		return
+	}
 	if b := m.small(); b != nil && m.setSmall(b, value) {
 		return
 	}
@@ -256,6 +260,19 @@ func (m *entries) Set(full, value []byte) {
 		}
 	}
 	t.store(g, at, value)
+}
+
+// admitLongKey is Store.AdmitLongKey for the key within the map of the entry full.
+func (m *entries) admitLongKey() bool {
+	t := m.t
+	if t.s.preloading { // its entries are those of a snapshot
+		return true
+	}
+	if g, at, _, ok := m.find(t, true); ok && g.slots[at].meta&flagGone == 0 {
+		return true
+	}
+	t.s.failKey(statebackend.KeyTooLong(fmt.Sprintf("a key of map %q", t.d.Name), len(m.full)-m.key))
+	return false
 }
 
 func (m *entries) Delete(full []byte) {

@@ -96,9 +96,10 @@ func (t *tbl[V]) locatePane(p *pane, ns int64, read bool) bool {
 		if s.evicts {
 			sl.meta |= flagRef
 		}
+		s.checked = s.gen
 		return sl.meta&flagGone == 0
 	}
-	if !read || !t.mayBeCold(g, p.hash) {
+	if s.checkHash(); !read || !t.mayBeCold(g, p.hash) {
 		return false
 	}
 	s.ns = statebackend.AppendTime(s.appendKey(s.ns[:0]), ns)
@@ -167,7 +168,11 @@ func (t *tbl[V]) clearPane(p *pane) {
 const afterTime = 8
 
 func (t *tbl[V]) getAt(p *pane, ns int64) unsafe.Pointer {
-	if t.live == 0 && !t.s.spilled[t.s.bundleOf(t.s.hash)] || !t.locatePane(p, ns, true) {
+	if t.live == 0 && !t.s.spilled[t.s.bundleOf(t.s.hash)] {
+		t.s.checkHash()
+		return nil
+	}
+	if !t.locatePane(p, ns, true) {
 		return nil
 	}
 	return unsafe.Add(unsafe.Pointer(&t.seg.slots[t.at].val), afterTime)

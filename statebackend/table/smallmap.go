@@ -85,7 +85,7 @@ func (m *entries) small() []byte {
 		if s.evicts {
 			g.slots[at].meta |= flagRef
 		}
-		t.gen, t.seg, t.at, m.last = s.gen, g, at, 0
+		t.gen, t.seg, t.at, m.last, s.checked = s.gen, g, at, 0, s.gen
 	}
 	if sl := &t.seg.slots[t.at]; sl.meta&flagHead != 0 && sl.val.ref.len > 0 {
 		return t.seg.valueOf(&sl.val.ref)

@@ -157,7 +157,7 @@ func (t *tbl[V]) locate(read bool) bool {
 			word, slots, mask := s.word, g.slots, g.mask
 			for i := hash & mask; ; i = (i + 1) & mask {
 				sl := &slots[i]
-				if sl.key == word && sl.meta != 0 {
+				if sl.key == word && sl.meta&(hashMask|flagUsed) == hash&hashMask|flagUsed {
 					t.gen, t.seg, t.at = s.gen, g, int(i)
 					if s.evicts {
 						sl.meta |= flagRef
@@ -184,6 +184,9 @@ func (t *tbl[V]) locateSlow(read bool) bool {
 		at, ok = g.findBytes(s.hash, s.enc, 0)
 	}
 	t.gen, t.seg, t.at = s.gen, g, at
+	if !ok || (g.slots[at].meta^s.hash)&hashMask != 0 { // findWord does not compare hashes
+		s.checkHash()
+	}
 	if ok {
 		sl := &g.slots[at]
 		if s.evicts {

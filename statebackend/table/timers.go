@@ -89,7 +89,9 @@ func (m *timers) find(at int64) (g *segment[due], i int, hash uint64, ok bool) {
 	s := t.s
 	hash = mixHash(s.hash, mixTime(at))
 	g = t.segmentFor(hash)
-	i, ok = t.findTimed(g, hash, s.word, s.enc, at)
+	if i, ok = t.findTimed(g, hash, s.word, s.enc, at); !ok {
+		s.checkHash()
+	}
 	return g, i, hash, ok
 }
 

@@ -49,10 +49,10 @@ func (t *Task) blame(f *Failure) *metapb.FailedRecord {
 	return r
 }
 
-// isOfRecord reports whether a sink has refused one record. Sinks mark all errors of their formats
-// that way, also those of a schema registry.
+// isOfRecord reports whether a sink has refused one record, or the keyed state its key. Sinks mark
+// all errors of their formats that way, also those of a schema registry.
 func isOfRecord(err error) bool {
-	return poison.IsOfRecord(err) && !errors.As(err, new(registryRefusal))
+	return poison.IsOfRecord(err) && !errors.As(err, new(registryRefusal)) || errors.Is(err, statebackend.ErrKeyTooLong)
 }
 
 // hang returns what a cancelled subtask was processing, if that had taken long before the cancel

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/operator"
@@ -124,12 +125,16 @@ func (t *Task) failure(err error) *Failure {
 	f.Fatal, f.Refused = t.classify(err)
 	// These errors come again after a restart: so does ErrBudget, because the state is as large then.
 	f.Fatal = f.Fatal || errors.Is(err, statebackend.ErrSchema) || errors.Is(err, operator.ErrKey) ||
-		errors.Is(err, statebackend.ErrBudget) || (t.phase == initializing || restoring || ofState) && isUnreadable(err)
+		errors.Is(err, statebackend.ErrKeyTooLong) || errors.Is(err, statebackend.ErrBudget) ||
+		(t.phase == initializing || restoring || ofState) && isUnreadable(err)
 	f.Damaged = (t.phase == initializing || restoring) && t.o.RestoredCheckpoint != 0 && isDamaged(err)
 	if t.backend != nil && t.o.RestoredCheckpoint != 0 && isDamaged(err) { // restored runs are read at any time
 		if d, found := t.backend.FindDamage(t.rt.Context, err); found {
 			f.Damaged, f.Damage = true, d
 		}
+	}
+	if errors.Is(err, statebackend.ErrMisplaced) { // a cold tier may meet the entry long after the restore
+		f.Fatal, f.Err = !f.Damaged, fmt.Errorf("%w\n%v", f.Err, advice.Regroup("LAST"))
 	}
 	if p := (*panicError)(nil); errors.As(err, &p) {
 		f.Stack = p.stack
@@ -140,7 +145,7 @@ func (t *Task) failure(err error) *Failure {
 	case !restoring && !errors.Is(err, statebackend.ErrCorrupt): // the damaged value may be that of any key
 		f.Key = t.currentKey()
 	}
-	if !restoring && !ofState && !f.Damaged {
+	if !restoring && (!ofState || isOfRecord(err)) && !f.Damaged {
 		f.Record = t.blame(f)
 	}
 	if f.Record != nil && t.careful == nil && isOfRecord(err) { // the job fails once a careful replay has named the record

@@ -50,6 +50,25 @@ func VerifySnapshot(path string) Hint {
 	return Hint{Purpose: "to see what can be saved", Command: weir("snapshot", "verify", pathOperand(path))}
 }
 
+// Regroup moves the entries of a snapshot that are in a wrong key group. path may be LAST, for the
+// snapshot that a job would start from.
+func Regroup(path string) Hint {
+	return Hint{
+		Purpose: "to make the snapshot restorable with all its entries, with a new folder for TO",
+		Command: weir("snapshot", "edit", pathOperand(path), "TO", "--regroup"),
+	}
+}
+
+// SetCombined sets an entry of a regrouped savepoint to the combination of its value and a displaced
+// one. mapKey is empty unless the state is a map.
+func SetCombined(path, uid, state, key, mapKey string) Hint {
+	args := []string{"snapshot", "edit", pathOperand(path), "TO", "--operator", uid, "--state", state, "--key", key}
+	if mapKey != "" {
+		args = append(args, "--map-key", mapKey)
+	}
+	return Hint{Purpose: "to apply the first of them, with the two values combined as JSON", Command: weir(append(args, "--set", "JSON")...)}
+}
+
 // ExportWhole writes the keys of a damaged snapshot that can be read as tables.
 func ExportWhole(path string) Hint {
 	return Hint{
