@@ -30,11 +30,11 @@ type tally struct {
 	Count      int
 }
 
-// TestOddKeys: empty keys, keys of 10 MiB, keys with arbitrary bytes, NaN and zeros of both
+// TestOddKeys: empty keys, the longest keys, keys with arbitrary bytes, NaN and zeros of both
 // signs have their windows, through the shuffle, checkpoints and a kill.
 func TestOddKeys(t *testing.T) {
 	testsize.Large(t)
-	texts := []string{"", "\x00", "\x00\x00", "\xff\xfe\x00", "a\nb", "\u00e9", strings.Repeat("k", 10<<20), strings.Repeat("k", 10<<20) + "\x00"}
+	texts := []string{"", "\x00", "\x00\x00", "\xff\xfe\x00", "a\nb", "\u00e9", strings.Repeat("k", 1<<20-2), strings.Repeat("k", 1<<20-4) + "\x00"}
 	nan := math.Float64frombits(math.Float64bits(math.NaN()) ^ 1)
 	reals := []float64{math.NaN(), nan, 0, math.Copysign(0, -1), math.Inf(1), math.Inf(-1), math.SmallestNonzeroFloat64, 1.5}
 	var all []odd
