@@ -351,6 +351,14 @@ func TestKeyOfFlightChanged(t *testing.T) {
 	}
 	s.restoreAndCheck(t, build(keyOf))
 
+	// A single subtask has all keys, and takes each record once.
+	var single []string
+	weirtest.Run(t, other, append(s.sources(t, false), weirtest.From(s.Savepoint), weirtest.Capture("out", &single),
+		weirtest.Setting("parallelism.default", "1"))...).Wait()
+	if got, want := len(*s.committed[0])+len(single), len(recordsOf("a")); got != want {
+		t.Errorf("%d results with parallelism 1, want %d", got, want)
+	}
+
 	// With a savepoint, new keys begin at zero.
 	feed := weirtest.NewFeed(t, "x 1", "x 2")
 	var first, second []string

@@ -120,8 +120,8 @@ func (e *edgeCore) decodePiece(f *frame, free any) (any, error) {
 }
 
 // keepOnly gives the records of batch their traces, which may be nil, removes those of other key groups, and
-// returns the number of records left. On an edge without keys it removes none.
-func (e *edgeCore) keepOnly(batch any, traces []string, groups stream.KeyGroupRange) (left int, err error) {
+// returns the number of records left. On an edge without keys it removes none. rekey is StoredChannel.Rekey.
+func (e *edgeCore) keepOnly(batch any, traces []string, groups stream.KeyGroupRange, rekey bool) (left int, err error) {
 	b := viewOf(batch)
 	b.Traces = traces
 	if !e.keyed {
@@ -129,10 +129,13 @@ func (e *edgeCore) keepOnly(batch any, traces []string, groups stream.KeyGroupRa
 	}
 	e.clip(batch, groups)
 	hashes := e.typed.hashValues(make([]uint64, 0, b.Len()), batch)
-	if !slices.Equal(hashes, b.Hashes) {
+	if rekey {
+		copy(b.Hashes, hashes)
+	} else if !slices.Equal(hashes, b.Hashes) {
 		// The keyed state was distributed by the old hash, so this subtask may not own the new key's state.
 		return 0, operator.Fatal(fmt.Errorf("a record in flight when the checkpoint was taken has another key now (%v): "+
-			"start from a savepoint, which has no records in flight, to change the key", e.recordType))
+			"start from a savepoint, which has no records in flight, to change the key; or start from this checkpoint with parallelism 1 "+
+			"for this operator, which then has all keys, and rescale when these records are processed", e.recordType))
 	}
 	return b.Len(), nil
 }

@@ -21,6 +21,8 @@ type StoredChannel struct {
 	// All: every record in the source belongs to this subtask, so a new checkpoint can copy them without
 	// decoding.
 	All bool
+	// Rekey: the subtask has all key groups, so it also takes a record whose key is no longer the stored one.
+	Rekey bool
 	// SkipFilter, if not nil, sees each piece before it is delivered or copied to a new checkpoint.
 	SkipFilter SkipFilter
 }
@@ -147,7 +149,7 @@ func (r *StoredRecords) batch(i int, p Piece) (batch any, left int, err error) {
 	if batch, err = e.decodePiece(f, free); err != nil {
 		return nil, 0, undecodable(err)
 	}
-	left, err = e.keepOnly(batch, traces, c.Groups)
+	left, err = e.keepOnly(batch, traces, c.Groups, c.Rekey)
 	return batch, left, err
 }
 

@@ -250,6 +250,7 @@ func (t *Task) restoreChannels() error {
 		}
 		channels = append(channels, exchange.StoredChannel{
 			Input: at, Groups: groups, All: groups == theirs, Source: source, SkipFilter: t.skipFilterOf(c, in, int(c.Input)),
+			Rekey: own == stream.AllKeyGroups,
 		})
 	}
 	if len(channels) == 0 {
