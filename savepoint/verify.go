@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 
 	"github.com/weirstream/weir/internal/snapshot"
 	"github.com/weirstream/weir/proto/metapb"
@@ -67,8 +68,9 @@ func (v Verified) Err() error {
 }
 
 // Verify reads every byte of the snapshot at path, and compares the size, digests and
-// identity of each file with _metadata. It returns an error if the snapshot can't be read
-// at all. Errors in single files are in Problems.
+// identity of each file with _metadata. If the files are intact, it also checks that each entry
+// is in the key group of its key. It returns an error if the snapshot can't be read at all.
+// Errors in single files and misplaced entries are in Problems.
 func Verify(ctx context.Context, path string) (Verified, error) {
 	s, err := Open(ctx, path)
 	if err != nil {
@@ -201,10 +203,28 @@ func (s *Snapshot) verify(ctx context.Context, with func(func(i int) error) func
 			return context.Cause(ctx)
 		}))
 	}
+	if err == nil && len(v.Problems) == 0 {
+		v.Problems, err = s.verifyGroups(ctx, with)
+	}
 	if err != nil {
 		return Verified{}, fmt.Errorf("verify snapshot %s: %w", s.raw.Folder, err)
 	}
 	return v, nil
+}
+
+// verifyGroups returns a problem for each subtask that has entries in a wrong key group.
+func (s *Snapshot) verifyGroups(ctx context.Context, with func(func(i int) error) func(i int) error) (all []*Problem, _ error) {
+	for _, op := range s.raw.Operators() {
+		found := make([]*Problem, len(op.Subtasks))
+		if err := snapshot.Parallel(ctx, len(found), with(func(i int) error {
+			found[i] = (*Problem)(op.CheckGroups(ctx, i))
+			return context.Cause(ctx)
+		})); err != nil {
+			return nil, err
+		}
+		all = append(all, slices.DeleteFunc(found, func(p *Problem) bool { return p == nil })...)
+	}
+	return all, nil
 }
 
 // verifyOthers verifies the records in flight and the task-owned files.

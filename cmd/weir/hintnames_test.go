@@ -172,6 +172,8 @@ func hintsWithNames(n *names) []advice.Hint {
 		advice.SkipDamaged(n.text()).AddedTo([]string{"snapshot", "export", n.typed(), n.typed()}),
 		advice.ShowKeyGroups(n.uid(), "1-3"),
 		advice.MoveIntoLog(n.uid(), n.any(), 7),
+		advice.Regroup(n.path()),
+		advice.SetCombined(n.path(), n.uid(), n.any(), n.any(), n.any()),
 		advice.VerifySnapshot(n.path()),
 		advice.ExportWhole(n.path()),
 		// start.go

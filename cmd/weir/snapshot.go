@@ -24,6 +24,7 @@ import (
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/savepoint"
+	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
@@ -211,8 +212,14 @@ func (c *cli) snapshotVerify(ctx context.Context, path string) error {
 		found.Location, history.Verification(submission.VerificationResult(found, len(found.Problems)), uint64(found.Bytes)),
 	}
 	lines := []string{fmt.Sprintf("snapshot %s is damaged: %d of %d files", v.Location, len(v.Problems), v.Files)}
+	misplaced := slices.ContainsFunc(found.Problems, func(p *savepoint.Problem) bool { return errors.Is(p, statebackend.ErrMisplaced) })
+	if misplaced {
+		lines[0] = fmt.Sprintf("snapshot %s can't be restored: it has entries in a wrong key group", v.Location)
+	}
 	for i, p := range v.Problems {
 		switch {
+		case i < maxProblems && misplaced:
+			lines = append(lines, fmt.Sprintf("operator %q, subtask %d: %s", p.Operator, p.Subtask, firstLine(p.Error)))
 		case i < maxProblems:
 			lines = append(lines,
 				fmt.Sprintf("operator %q, subtask %d, %s: %s", p.Operator, p.Subtask, cmp.Or(p.File, "run "+p.Run), p.Error))
@@ -222,6 +229,9 @@ func (c *cli) snapshotVerify(ctx context.Context, path string) error {
 	}
 	if _, err := c.printStructured(v, []string{v.Location}); err != nil {
 		return err
+	}
+	if misplaced { // not SNAPSHOT_DAMAGED, for which a running job is told to write its files again
+		return &exitError{Exit: exitIncompatible, Code: "ENTRIES_MISPLACED", Lines: append(lines, advice.Regroup(v.Location).String())}
 	}
 	if !v.Intact {
 		if !slices.ContainsFunc(found.Problems, func(p *savepoint.Problem) bool { return !(*snapshot.Problem)(p).InRun() }) {

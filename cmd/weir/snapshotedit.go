@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,7 +25,7 @@ import (
 type editFlags struct {
 	api.EntryQuery
 	mapKey, set, at string
-	delete          bool
+	delete, regroup bool
 	skipDamaged     bool
 	move            position.Target
 }
@@ -38,7 +39,10 @@ the program is not needed. End the job first, edit its last snapshot, and then c
 
 --set replaces a value, a whole list, an entry of a map (--map-key) or an entry of a broadcast state. Write the JSON as
 weir snapshot state shows it, with all fields. --delete without --state removes the key from all states of the operator,
-with its timers and windows. --offset and --time move a source.`,
+with its timers and windows. --offset and --time move a source.
+
+--regroup repairs a snapshot in which weir snapshot verify finds entries in a wrong key group. It moves them to their
+keys, and unites lists, maps and timers. If a key then has two values, the second is written to TO.displaced.jsonl.`,
 		Example: `  weir snapshot edit /data/chk-7 /backup/fixed --operator accounts --state balance --key ann --set '{"Cents":1200}'
   weir snapshot edit /data/chk-7 /backup/fixed --operator accounts --key ann --delete
   weir snapshot edit /data/chk-7 /backup/fixed --operator payments --time 2025-03-01T02:00:00Z`,
@@ -62,8 +66,9 @@ with its timers and windows. --offset and --time move a source.`,
 	cmd.Flags().StringVar(&f.move.Split, "split", "", "the `NAME` of the source's partition or file, as weir snapshot state shows it")
 	cmd.Flags().Int64Var(&f.move.Offset, "offset", 0, "continue the source at offset `N`")
 	cmd.Flags().StringVar(&f.at, "time", "", "continue the source at this `TIME` (RFC 3339)")
+	cmd.Flags().BoolVar(&f.regroup, "regroup", false, "move all entries to the key groups of their keys")
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if f.Name != "delete" {
+		if f.Value.Type() != "bool" {
 			f.Value = &onceValue{Value: f.Value}
 		}
 	})
@@ -96,6 +101,10 @@ func (f editFlags) edit(path string, given func(name string) bool) (e entries.Ed
 		}
 	}
 	switch moves := given("offset") || given("time"); {
+	case f.regroup && (actions > 0 || f.Operator+f.State+f.Key+f.mapKey+f.move.Split != ""):
+		return e, usage("--regroup repairs all operators, and makes no other change; for another one, edit its result")
+	case f.regroup:
+		e.Regroup = true
 	case f.Operator == "":
 		return e, usage("an edit needs --operator", advice.DescribeSnapshot(path).For("to see the operators").String())
 	case actions != 1:
@@ -124,12 +133,16 @@ type editOutput struct {
 	More     int64           `json:"more,omitempty"` // number of further entries that were deleted
 	Moves    []string        `json:"moves,omitempty"`
 	Lost     []snapshot.Lost `json:"lost,omitempty"`
+
+	Regrouped   int    `json:"regrouped,omitempty"`    // number of entries that were moved to their key groups
+	DisplacedAt string `json:"displaced-at,omitempty"` // the file with the entries in Changes
 }
 
 func (c *cli) printEdit(ctx context.Context, e entries.Edited) error {
 	out := editOutput{Location: e.Savepoint.Location, Changes: []entryOutput{}, More: e.More, Moves: e.Moves, Lost: e.Lost}
+	out.Regrouped, out.DisplacedAt = e.Regrouped, e.DisplacedAt
 	var lines []string
-	for _, d := range e.Changes {
+	for _, d := range append(e.Changes, e.Displaced...) {
 		out.Changes, lines = append(out.Changes, changeOutputOf(d)), append(lines, changeLine(d))
 	}
 	if e.More > 0 {
@@ -141,9 +154,25 @@ func (c *cli) printEdit(ctx context.Context, e entries.Edited) error {
 			fmt.Fprintln(c.stdout, printable(line))
 		}
 	}
+	if e.Regrouped > 0 {
+		c.say(fmt.Sprintf("entries that were moved to the key groups of their keys: %d", e.Regrouped))
+	}
+	if e.DisplacedAt != "" {
+		c.warn(printable(fmt.Sprintf("entries that only the program could combine with the value that their key has: %d; they are not in the savepoint, but in %s",
+			len(e.Displaced), e.DisplacedAt)))
+		c.say(printable(combineHint(out.Location, e.Displaced[0]).String()))
+	}
 	c.warnOfLost("the savepoint", e.Lost)
 	c.sayContinue(ctx, e.Original, out.Location)
 	return err
+}
+
+// combineHint says how a displaced entry gets into the savepoint at location.
+func combineHint(location string, d api.EntryChange) advice.Hint {
+	if strings.HasPrefix(d.State, "weir.") { // an edit refuses the states of windows and joins
+		return advice.Remedy("to apply those of windows and joins, change their rows in an export of the savepoint, and import it")
+	}
+	return advice.SetCombined(location, d.Operator, d.State, d.Key, d.MapKey)
 }
 
 // sayContinue says how a job continues from the savepoint at location, which is original with

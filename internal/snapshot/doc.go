@@ -10,7 +10,7 @@
 // is copied, and a Writer, which sorts new entries. All of them write _metadata last (I3), never
 // change their source (I14), and compare the files that they copy with their digests (I4).
 // Snapshot.Salvage hides the key groups that are damaged, so that the others can be scanned and
-// rewritten.
+// rewritten. Transform.Regroup moves the entries that are in a wrong key group.
 //
 // Data is streamed. A scan holds only _metadata and a block of each run, and a Writer the entries
 // that it is sorting (sortMemory). Copy runs a task for each subtask or file, as many at a time as keep

@@ -204,7 +204,12 @@ func (s *Scanner) read() bool {
 	} else if s.q.MaxValue > 0 && e.Size > s.q.MaxValue {
 		s.err = s.digest(raw)
 	}
-	return s.err == nil && (!s.q.Live || e.Count > 0 && (!e.Head.HasTime || e.Head.Time > st.Expired))
+	return s.err == nil && (!s.q.Live || e.live())
+}
+
+// live reports whether Query.Live selects e.
+func (e *Entry) live() bool {
+	return e.Count > 0 && (!e.Head.HasTime || e.Head.Time > e.State.Expired)
 }
 
 // parse takes an entry of e.State apart. raw may be only the first chunk of a long value; then only

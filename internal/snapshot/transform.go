@@ -30,8 +30,10 @@ type Transform struct {
 // schemas of the states that are no longer in Transform.Meta.StateIds are left out.
 type Rewrite struct {
 	Maps map[statebackend.StateID]*Mapper
-	Drop Query  // its states and keys select the entries to leave out
-	Set  *Entry // if it is not nil, it is added, or replaces the entry with its key
+	Drop Query    // its states and keys select the entries to leave out
+	Set  []*Entry // are added, or replace the entries with their keys; in the order of RunKey
+
+	misplaced map[string]bool // run keys of further entries to leave out; see Regroup
 }
 
 // Mapper converts the values of a state.
@@ -121,10 +123,16 @@ func (t *Transform) rewrite(ctx context.Context, to *target, old *Operator, op *
 		src.maps[id] = m.New()
 	}
 	entries := run.Source(src)
-	if rw.Set != nil && GroupsOf(sub).Contains(rw.Set.Key.Group) {
-		if value, keep := src.renumber(nil, rw.Set); keep {
-			entries = run.Merge([]run.Source{src, &single{run.Entry{Key: rw.Set.RunKey, Value: value, Kind: run.KindSet}}}, true)
+	var set inMemory
+	for _, e := range rw.Set {
+		if GroupsOf(sub).Contains(e.Key.Group) {
+			if value, keep := src.renumber(nil, e); keep {
+				set = append(set, run.Entry{Key: e.RunKey, Value: value, Kind: run.KindSet})
+			}
 		}
+	}
+	if len(set) > 0 {
+		entries = run.Merge([]run.Source{src, &set}, true)
 	}
 	r, err := to.write(ctx, nil, runID(t.Meta, op.Uid, sub.Index), maxInline, schemas, entries)
 	if err := cmp.Or(err, entries.Close()); err != nil {
@@ -196,7 +204,7 @@ type rewritten struct {
 func (r *rewritten) Next() (run.Entry, bool) {
 	for r.err == nil && r.scanner.Next() {
 		e, keep := &r.scanner.Entry, false
-		if r.rw.Drop.state(e.RunKey) != nil {
+		if r.rw.Drop.state(e.RunKey) != nil || r.rw.misplaced[string(e.RunKey)] {
 			continue
 		}
 		if f := r.maps[e.State.ID]; f == nil {
@@ -220,12 +228,17 @@ func (r *rewritten) renumber(dst []byte, e *Entry) (_ []byte, keep bool) {
 			return dst, false
 		}
 	}
+	return e.appendValue(dst, r.pieces), true
+}
+
+// appendValue appends the value of e with its envelope. pieces are those of e, with any ordinals.
+func (e *Entry) appendValue(dst []byte, pieces []statebackend.ListPiece) []byte {
 	head := e.Head
 	if head.Pieces {
-		return statebackend.AppendList(dst, head, r.pieces), true
+		return statebackend.AppendList(dst, head, pieces)
 	}
-	head.Schema = r.pieces[0].Schema
-	return append(statebackend.AppendEnvelope(dst, head), e.Payload...), true
+	head.Schema = pieces[0].Schema
+	return append(statebackend.AppendEnvelope(dst, head), e.Payload...)
 }
 
 // Err implements run.Source.
@@ -234,17 +247,20 @@ func (r *rewritten) Err() error { return cmp.Or(r.err, r.scanner.Err()) }
 // Close implements run.Source.
 func (r *rewritten) Close() error { return r.scanner.Close() }
 
-// single is a run.Source with one entry.
-type single struct{ e run.Entry }
+// inMemory is a run.Source with the entries of a slice.
+type inMemory []run.Entry
 
 // Next implements run.Source.
-func (s *single) Next() (e run.Entry, ok bool) {
-	e, s.e = s.e, run.Entry{}
-	return e, e.Key != nil
+func (s *inMemory) Next() (e run.Entry, ok bool) {
+	if len(*s) == 0 {
+		return e, false
+	}
+	e, *s = (*s)[0], (*s)[1:]
+	return e, true
 }
 
 // Err implements run.Source.
-func (*single) Err() error { return nil }
+func (*inMemory) Err() error { return nil }
 
 // Close implements run.Source.
-func (*single) Close() error { return nil }
+func (*inMemory) Close() error { return nil }

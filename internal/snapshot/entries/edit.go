@@ -24,7 +24,7 @@ import (
 // runtimePrefix is the beginning of the names of the states that Weir's own operators keep.
 const runtimePrefix = "weir."
 
-// Edit describes a change to one key, or to the position of a source.
+// Edit describes a change to one key or to the position of a source, or the repair of key groups.
 type Edit struct {
 	Operator string
 	State    string // "" deletes the key from all keyed states
@@ -33,6 +33,8 @@ type Edit struct {
 	Value    []byte           // JSON; nil deletes
 	Now      time.Time        // the time at which the TTL of Value begins
 	Move     *position.Target // if it is set, only Operator is used
+	// Regroup moves the entries that are in a wrong key group. If it is set, only SkipDamaged is used.
+	Regroup bool
 	// SkipDamaged leaves out damaged key groups. Without it they are a *snapshot.Salvageable error.
 	SkipDamaged bool
 }
@@ -44,6 +46,12 @@ type Edited struct {
 	More                int64             // number of further entries that were deleted
 	Moves               []string          // describes the changes to the splits of a source
 	Lost                []snapshot.Lost   // the key groups that were left out
+
+	// The results of Regroup. Displaced are the entries that conflict with one that their key has, as
+	// removals. The file at DisplacedAt has them too.
+	Regrouped   int
+	Displaced   []api.EntryChange
+	DisplacedAt string
 }
 
 // Write applies the edit to the snapshot at src, and writes the result as a savepoint to the folder
@@ -75,10 +83,12 @@ func (e Edit) Write(ctx context.Context, src, dst string) (Edited, error) {
 			w.t.Rewrite(op) // its files may be damaged also where nothing is lost
 		}
 	}
-	if w.edited, err = w.t.Find(e.Operator); err != nil {
+	if w.edited, err = w.t.Find(e.Operator); err != nil && !e.Regroup {
 		return Edited{}, err
 	}
 	switch st := snapshot.Find(w.op.Unkeyed, e.State); {
+	case e.Regroup:
+		err = w.regroup(ctx)
 	case e.Move != nil:
 		if w.Moves, err = position.Move(w.t.Meta, e.Operator, *e.Move); err != nil {
 			err = refuse("%v", err)
@@ -96,7 +106,7 @@ func (e Edit) Write(ctx context.Context, src, dst string) (Edited, error) {
 	if w.Original, err = savepoint.Describe(ctx, s.Folder); err != nil {
 		return Edited{}, err
 	}
-	at, err := w.t.Write(ctx, dst)
+	at, err := w.write(ctx, dst)
 	if err == nil {
 		w.Savepoint, err = savepoint.Describe(ctx, at)
 	}
@@ -236,7 +246,7 @@ func (w *editor) set(st *snapshot.State, key, mapKey []byte) error {
 	if err != nil {
 		return err
 	}
-	w.t.Rewrite(w.edited).Set = set
+	w.t.Rewrite(w.edited).Set = []*snapshot.Entry{set}
 	e := entry{set}
 	w.noteSet(e.place(), e.text())
 	return nil
