@@ -66,7 +66,7 @@ func TestKeyTooLong(t *testing.T) {
 	}
 	for _, backend := range []string{"heap", "pebble"} {
 		var got []string
-		weirtest.Run(t, build, weirtest.Capture("out", &got), weirtest.From(weirtest.Savepoint{Path: dir}),
+		weirtest.Run(t, build, weirtest.Capture("out", &got), weirtest.From(&weirtest.Savepoint{Path: dir}),
 			weirtest.Setting("state.backend.type", backend)).Wait()
 		if slices.Sort(got); !slices.Equal(got, []string{"1 1", "1 2", "2097152 8"}) {
 			t.Errorf("%s, with the stored key: %q", backend, got)
