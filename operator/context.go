@@ -239,7 +239,7 @@ func (c *KeyCursor[K]) Set(hash uint64, k K) bool {
 	default:
 		c.buf = c.codec.Append(c.buf[:0], k)
 		if c.store.SetKey(hash, c.buf); len(c.buf) > statebackend.MaxKeyBytes {
-			return c.store.AdmitLongKey()
+			return c.store.AllowLongKey()
 		}
 	}
 	return true

@@ -31,7 +31,7 @@ const (
 	// bits of the hash, so that a search seldom reads the partial of another key.
 	placeMask = maxSlots - 1
 	// maxBytes limits the encoded length of all keys in the table, if their lengths vary.
-	// Without it, keys of 10 MiB would need too much memory.
+	// Without it, keys of 1 MiB would need too much memory.
 	maxBytes = 8 << 20
 	// lookAfter is the number of records after which the ratio is checked.
 	lookAfter = 1 << 14

@@ -41,10 +41,10 @@ func (s *Store) hashKey(word uint64, enc []byte) uint64 {
 	return codec.HashBytes(enc)
 }
 
-// AdmitLongKey reports whether a record may have the current key, which is longer than
+// AllowLongKey reports whether a record may have the current key, which is longer than
 // statebackend.MaxKeyBytes. It may if the key has state, as it can in a restored snapshot. Otherwise
 // the store fails.
-func (s *Store) AdmitLongKey() bool {
+func (s *Store) AllowLongKey() bool {
 	s.checkHash()
 	for _, t := range s.states {
 		if s.err != nil || t.hasKey() {

@@ -125,11 +125,11 @@ func TestLongKey(t *testing.T) {
 			if k.writes[name](); cold {
 				k.evict(t, d)
 			}
-			if set(long); !k.s.AdmitLongKey() {
+			if set(long); !k.s.AllowLongKey() {
 				t.Errorf("%s, cold %t: the stored key is refused: %v", name, cold, k.s.Err())
 			}
 			set(long + "2")
-			if k.s.AdmitLongKey() || !errors.Is(k.s.Err(), statebackend.ErrKeyTooLong) {
+			if k.s.AllowLongKey() || !errors.Is(k.s.Err(), statebackend.ErrKeyTooLong) {
 				t.Errorf("%s, cold %t: a new key: %v", name, cold, k.s.Err())
 			}
 		}

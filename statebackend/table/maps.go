@@ -224,7 +224,7 @@ func (m *entries) Damaged(err error) { m.t.s.damaged(&m.t.d, err) }
 
 func (m *entries) Set(full, value []byte) {
 	m.full = full
-	if len(full)-m.key > statebackend.MaxKeyBytes && !m.admitLongKey() {
+	if len(full)-m.key > statebackend.MaxKeyBytes && !m.allowLongKey() {
 		return
 	}
 	if b := m.small(); b != nil && m.setSmall(b, value) {
@@ -262,8 +262,8 @@ func (m *entries) Set(full, value []byte) {
 	t.store(g, at, value)
 }
 
-// admitLongKey is Store.AdmitLongKey for the key within the map of the entry full.
-func (m *entries) admitLongKey() bool {
+// allowLongKey is Store.AllowLongKey for the key within the map of the entry full.
+func (m *entries) allowLongKey() bool {
 	t := m.t
 	if t.s.preloading { // its entries are those of a snapshot
 		return true

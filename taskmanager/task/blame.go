@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/weirstream/weir/internal/base/layout"
 	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
@@ -49,10 +50,11 @@ func (t *Task) blame(f *Failure) *metapb.FailedRecord {
 	return r
 }
 
-// isOfRecord reports whether a sink has refused one record, or the keyed state its key. Sinks mark
+// isOfRecord reports whether a sink has refused one record, or state its key or a value. Sinks mark
 // all errors of their formats that way, also those of a schema registry.
 func isOfRecord(err error) bool {
-	return poison.IsOfRecord(err) && !errors.As(err, new(registryRefusal)) || errors.Is(err, statebackend.ErrKeyTooLong)
+	return poison.IsOfRecord(err) && !errors.As(err, new(registryRefusal)) ||
+		errors.Is(err, statebackend.ErrKeyTooLong) || errors.Is(err, layout.ErrUnencodable)
 }
 
 // hang returns what a cancelled subtask was processing, if that had taken long before the cancel
