@@ -82,12 +82,12 @@ func (o *Operator) eachMisplaced(s *Scanner, f func(e *Entry, key []byte)) error
 func (t *Transform) Regroup(ctx context.Context, op *metapb.OperatorSnapshot) (moved int, displaced []*Entry, _ error) {
 	r := &regrouper{op: t.Operator(op), placed: map[string]*Entry{}, changed: map[string]*Entry{}}
 	states, drop := r.op.Declared(""), map[string]bool{}
-	// strays has the entries by their wrong key group and the user's key.
-	strays, keys := map[string][]*Entry{}, [][]byte(nil)
+	// misplaced has the entries by their wrong key group and the user's key.
+	misplaced, keys := map[string][]*Entry{}, [][]byte(nil)
 	if err := r.op.eachMisplaced(r.op.Scan(ctx, Query{States: states}), func(e *Entry, key []byte) {
 		if drop[string(e.RunKey)] = true; e.live() {
 			id := string(e.RunKey[:2]) + string(key)
-			if strays[id] = append(strays[id], e.Clone()); len(strays[id]) == 1 {
+			if misplaced[id] = append(misplaced[id], e.Clone()); len(misplaced[id]) == 1 {
 				keys = append(keys, bytes.Clone(key))
 			}
 		}
@@ -102,9 +102,9 @@ func (t *Transform) Regroup(ctx context.Context, op *metapb.OperatorSnapshot) (m
 			return 0, nil, err
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(strays)) {
-		left := r.move(strays[id], []byte(id[2:]))
-		moved, displaced = moved+len(strays[id])-len(left), append(displaced, left...)
+	for _, id := range slices.Sorted(maps.Keys(misplaced)) {
+		left := r.move(misplaced[id], []byte(id[2:]))
+		moved, displaced = moved+len(misplaced[id])-len(left), append(displaced, left...)
 	}
 	rw := t.Rewrite(op)
 	rw.misplaced = drop
