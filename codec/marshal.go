@@ -17,7 +17,7 @@ import (
 
 // marshalling is a standard pair of methods that turn a value into bytes and back.
 type marshalling struct {
-	form string // NB: persisted, as a part of descriptions
+	form string // NB: persisted, as a part of descriptions; see layout.Type.Marshalled
 	// methods look up the two methods. The linker keeps all methods of a program unless the argument of
 	// each MethodByName is a constant.
 	methods   [2]func(reflect.Type) (reflect.Method, bool)
@@ -114,8 +114,8 @@ func promoted(t reflect.Type, method func(reflect.Type) (reflect.Method, bool)) 
 type marshalWalker struct {
 	*marshalling
 	typ reflect.Type
-	// onHeap means that the methods get the value itself and not a copy, which they need if the value may
-	// be on a stack. A sketch may compact itself, and would then change memory that a copy shares.
+	// onHeap means that the methods get the value itself. Otherwise they get a copy, because the value may
+	// be on a stack.
 	onHeap bool
 }
 
@@ -143,15 +143,42 @@ func (w *marshalWalker) pointer(v unsafe.Pointer) reflect.Value {
 	return p
 }
 
+// memory returns the bytes of the value at v.
+func (w *marshalWalker) memory(v unsafe.Pointer) []byte {
+	return unsafe.Slice((*byte)(v), w.typ.Size())
+}
+
 func (w *marshalWalker) append(dst []byte, v unsafe.Pointer) []byte {
-	if memory := unsafe.Slice((*byte)(v), w.typ.Size()); bytes.Count(memory, []byte{0}) == len(memory) {
+	if bytes.Count(w.memory(v), []byte{0}) == len(w.memory(v)) {
 		return appendCount(dst, 0, true)
 	}
-	b, err := w.marshal(w.pointer(v).Interface())
+	b, err := w.marshalChecked(v)
 	if err != nil {
 		refuse("a "+w.typ.String(), err)
 	}
 	return append(appendCount(dst, len(b), false), b...)
+}
+
+// marshalChecked returns the bytes of the value at v, unless they would harm the state or the value.
+func (w *marshalWalker) marshalChecked(v unsafe.Pointer) ([]byte, error) {
+	p := w.pointer(v)
+	b, err := w.marshal(p.Interface())
+	if err != nil {
+		return nil, err
+	}
+	// A sketch may move its buffer into its sums. If copies share the sums but not the buffer, they now
+	// have those records twice.
+	if !w.onHeap && !bytes.Equal(w.memory(p.UnsafePointer()), w.memory(v)) {
+		b = slices.Clone(b) // it may be memory of the value, which the next call changes
+		if again, _ := w.marshal(w.pointer(v).Interface()); !bytes.Equal(again, b) {
+			return nil, fmt.Errorf("its method for marshalling changes it, and so damages its copies; use a pointer, *%v", w.typ)
+		}
+	}
+	// Some types write what they refuse to read, such as a url.URL with a control character.
+	if err := w.unmarshal(reflect.New(w.typ).Interface(), slices.Clone(b)); err != nil {
+		return nil, fmt.Errorf("it does not read what it wrote: %w", err)
+	}
+	return b, nil
 }
 
 func (w *marshalWalker) decode(d *decoder, v unsafe.Pointer) error {

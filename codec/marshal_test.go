@@ -154,6 +154,8 @@ func TestTypesWithoutMarshalling(t *testing.T) {
 		}
 	}
 	refused(t, mustFor[label](t), label{"broken"}, "no text")
+	refused(t, mustFor[sketch](t), sketch{[]byte{1, 2}, []byte{4}}, "use a pointer, *codec.sketch")
+	refused(t, mustFor[*url.URL](t), &url.URL{RawQuery: "q=a\tb"}, "does not read what it wrote")
 }
 
 // refused checks that c does not encode v, and gives a reason with the text want.

@@ -230,7 +230,7 @@ func convert(writer, reader Schema, types *Types, reverse bool) (e evolution, m 
 	case w.Key != r.Key:
 		return e, nil, cannot("", "one is the schema of a key, the other of a value")
 	case w.Format > r.Format:
-		return e, nil, cannot("", "stored in format %d of values, and the program reads only format %d: build it with a newer release of Weir", w.Format, r.Format)
+		return e, nil, cannot("", "stored in format %d of values, and the program reads only format %d", w.Format, r.Format)
 	case w.Description == r.Description && w.Version == r.Version && len(history) == 1:
 		e.noteFormat(w, r)
 		return e, nil, nil

@@ -19,7 +19,7 @@ import (
 // The result is a bool, int64, uint64, float64 (as text if it is not finite), string,
 // []byte, time.Time, []any, Shown or nil. Shown is a struct, or a map with its keys as
 // text. Arrays of bytes, protocol buffers and values with a custom codec are shown as
-// hexadecimal text. A History shows the value with the fields of its last schema, but older
+// hexadecimal text, and so are marshalled values, after 0x. A History shows the value with the fields of its last schema, but older
 // versions of registered types as they are stored.
 func (s Schema) Show(b []byte) (v any, n int, err error) {
 	history := s.history()
@@ -108,7 +108,9 @@ func show(l *layout.Type, v any) any {
 			return []byte(x)
 		}
 	case []byte:
-		if l.Kind != layout.String {
+		if l.Marshalled() { // many are numbers, so the digits must not look like one
+			return "0x" + hex.EncodeToString(x)
+		} else if l.Kind != layout.String {
 			return hex.EncodeToString(x)
 		} else if x == nil {
 			return []byte{}

@@ -369,6 +369,12 @@ func (p *parser) proto() (*Type, error) {
 // Nilable reports whether l is a slice or a map.
 func (l *Type) Nilable() bool { return l.Kind == Slice || l.Kind == Map || l.Text == "bytes" }
 
+// Marshalled reports whether l is a type that is encoded by its own standard methods.
+func (l *Type) Marshalled() bool {
+	form, _, found := strings.Cut(l.Name, ":")
+	return l.Kind == Named && l.Elem == nil && found && (form == "binary" || form == "gob" || form == "text")
+}
+
 // Contains reports whether is returns true for l or for one of its parts.
 func (l *Type) Contains(is func(*Type) bool) bool {
 	return l != nil && (is(l) || l.Key.Contains(is) || l.Elem.Contains(is) ||

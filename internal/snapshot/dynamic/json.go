@@ -56,6 +56,12 @@ func fromShown(l *layout.Type, v any) any {
 		}
 		return b
 	}
+	if l.Marshalled() {
+		if s, ok = strings.CutPrefix(s, "0x"); !ok {
+			return Raw{Reason: fmt.Errorf("only the program can encode %s as a %s: give the bytes of its method for marshalling in hexadecimal "+
+				"after 0x, as they are shown, or change the value in Go with package savepoint", Quote(s), l.Name)}
+		}
+	}
 	switch b, err := hex.DecodeString(s); {
 	case err != nil:
 	case l.Kind == layout.Array:

@@ -3,7 +3,9 @@ package dynamic
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"math"
+	"math/big"
 	"strings"
 	"testing"
 	"time"
@@ -78,6 +80,19 @@ func TestEncodeJSONKeepsLocationAndNil(t *testing.T) {
 	got, _, _ := c.Decode(b)
 	if err != nil || got.At.AddDate(0, 1, 0).String() != "2026-04-02 00:30:00 +0200 CEST" || got.None != nil || got.Empty == nil {
 		t.Errorf("got %#v, %v", got, err)
+	}
+}
+
+// The bytes of a marshalled number are not taken from a text that looks like the number.
+func TestEncodeJSONOfMarshalledValue(t *testing.T) {
+	c := codecFor[*big.Int](t)
+	want := c.Append(nil, big.NewInt(1200))
+	shown, _, _ := c.Schema().Show(want)
+	if got, err := EncodeJSON(c.Schema(), fmt.Appendf(nil, "%q", shown), 0); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("%v is encoded as %x, %v; want %x", shown, got, err, want)
+	}
+	if _, err := EncodeJSON(c.Schema(), []byte(`"1200"`), 0); err == nil || !strings.Contains(err.Error(), "only the program") {
+		t.Errorf("the digits of a number: %v", err)
 	}
 }
 
