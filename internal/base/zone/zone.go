@@ -165,7 +165,7 @@ func (z Zone) load() (loc *time.Location, err error) {
 	default:
 		err = fmt.Errorf("time zone of kind %d", z[kindAt])
 	}
-	if err == nil && loc.String() == time.Local.String() && agreeSince(loc, time.Local) == always {
+	if err == nil && loc.String() == time.Local.String() && agreeSince(loc, time.Local, newYear(periods[0].to)) == always {
 		loc = time.Local
 	}
 	return loc, err

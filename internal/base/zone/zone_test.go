@@ -94,6 +94,13 @@ func TestUnnamedRules(t *testing.T) {
 		}
 	}
 	data, _ := fs.ReadFile(files, "Europe/Berlin")
+	// A zone file ends with the rule for the years after its last change. Another edition may have another.
+	iran, _ := fs.ReadFile(files, "Asia/Tehran")
+	edition, _ := time.LoadLocationFromTZData("/usr/share/zoneinfo/Asia/Tehran", []byte(strings.Replace(string(iran), "<+0330>-3:30", "<+0400>-4:00", 1)))
+	z, err := Of(winter.In(edition))
+	if got, _ := z.In(winter); err != nil || z.String() != "Asia/Tehran" || got.Format(time.RFC3339) != "2026-03-02T03:30:00+04:00" {
+		t.Errorf("another edition: %v in %v, %v", got, z, err)
+	}
 	invented, _ := time.LoadLocationFromTZData("Mine", []byte(strings.ReplaceAll(string(data), "CEST", "MINE")))
 	if _, err := Of(winter.In(invented)); err == nil || !strings.Contains(err.Error(), "time.LoadLocation") {
 		t.Errorf("invented rules: %v", err)
