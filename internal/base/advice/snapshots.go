@@ -54,7 +54,7 @@ func VerifySnapshot(path string) Hint {
 // snapshot that a job would start from.
 func Regroup(path string) Hint {
 	return Hint{
-		Purpose: "to make the snapshot restorable with all its entries, with a new folder for TO",
+		Purpose: "to make the snapshot restorable, with a new folder for TO; a second value of a key is kept in a file beside it",
 		Command: weir("snapshot", "edit", pathOperand(path), "TO", "--regroup"),
 	}
 }

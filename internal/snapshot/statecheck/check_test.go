@@ -466,6 +466,22 @@ func TestWithoutSchema(t *testing.T) {
 	}
 }
 
+// A program that reads only an older format is refused, and is not advised to drop the state.
+func TestProgramOfOlderFormat(t *testing.T) {
+	m, plan := snapshotOf(t, program(t, first)), program(t, first)
+	for _, op := range plan.Operators {
+		for _, st := range op.States {
+			if len(st.ValueSchema) > 0 {
+				st.ValueSchema = append([]byte{1}, st.ValueSchema[1:]...)
+			}
+		}
+	}
+	r := statecheck.Check(m, plan, statecheck.Options{})
+	if hints := r.Hints(); r.Restorable || !strings.Contains(text(r), "stored in format 2") || len(hints) != 1 || !strings.Contains(hints[0], "this release") {
+		t.Errorf("%s\nhints %q", text(r), hints)
+	}
+}
+
 // TestOlderSchemas checks that Check covers all schemas that stored values may have, for states
 // that still exist.
 func TestOlderSchemas(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/coordinator/restore"
+	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 )
@@ -127,6 +128,9 @@ func (c *checker) compare(old *storedState, now *metapb.State) State {
 		}
 		switch v, why := codec.Compatible(writer, now.ValueSchema); v {
 		case codec.Incompatible:
+			if formatOf(old.schema) > formatOf(now.ValueSchema) {
+				c.hint(advice.Remedy("build the program with this release, or start it from a savepoint that a program of its own release has written"))
+			}
 			return incompatible(why)
 		case codec.Migrate:
 			s.Verdict, notes = Migrated, appendNew(notes, why)
@@ -167,4 +171,10 @@ func appendNew[T comparable](all []T, values ...T) []T {
 		}
 	}
 	return all
+}
+
+// formatOf returns the version of the format of values, or 0 if schema is not valid.
+func formatOf(schema codec.Schema) byte {
+	info, _ := schema.Parse()
+	return info.Format
 }

@@ -10,22 +10,21 @@ import (
 )
 
 // Golden checks that value, which was stored with schema, is restored as want. It also checks that
-// T still has the layout of schema, so that a new layout needs new golden bytes.
+// T still has the layout of schema in that one's format, so that a new layout needs new golden bytes.
 func Golden[T any](t *testing.T, schema, value string, want T) {
 	t.Helper()
-	if converted := restore(t, schema, value, want); converted {
+	Older(t, schema, value, want)
+	c, _ := codec.For[T]() // Older has checked the type
+	if schema[0] == 1 {
+		c, _ = codec.Format1[T](nil)
+	}
+	if move, _ := c.From(codec.Schema(schema)); move != nil {
 		t.Errorf("the layout of %T has changed: pass these bytes to Older, and add those of the new layout", want)
 	}
 }
 
 // Older is like Golden, but for a layout that is no longer written.
 func Older[T any](t *testing.T, schema, value string, want T) {
-	t.Helper()
-	restore(t, schema, value, want)
-}
-
-// restore decodes value as a restore does, and reports whether it had to be converted.
-func restore[T any](t *testing.T, schema, value string, want T) (converted bool) {
 	t.Helper()
 	c, err := codec.For[T]()
 	if err != nil {
@@ -45,5 +44,4 @@ func restore[T any](t *testing.T, schema, value string, want T) (converted bool)
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%q is read as %+v, %v; want %+v", value, got, err, want)
 	}
-	return move != nil
 }
