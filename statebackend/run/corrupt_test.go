@@ -159,8 +159,9 @@ func inlineDamageIsFound(t *testing.T, plain bool) {
 func TestSwappedFileIsFound(t *testing.T) { inBothFormats(t, swappedFileIsFound) }
 
 func swappedFileIsFound(t *testing.T, plain bool) {
-	a, _, _, _ := small(t, 1, Options{Plain: plain, ID: "e1.n1-1"})
-	b, other, _, _ := small(t, 1, Options{Plain: plain, ID: "e1.n1-2"}) // same entries, same size
+	// The same entries give the same size only without compression, for which Pebble samples blocks at random.
+	a, _, _, _ := small(t, 1, Options{Plain: plain, ID: "e1.n1-1", Compression: NoCompression})
+	b, other, _, _ := small(t, 1, Options{Plain: plain, ID: "e1.n1-2", Compression: NoCompression})
 	if a.Files[0].Size != b.Files[0].Size {
 		t.Fatal("the files differ in size")
 	}
