@@ -11,7 +11,7 @@ import (
 
 type basket struct {
 	Items map[string]int
-	Total *big.Int `weir:"-"`
+	Total *big.Int
 }
 
 // TestSharedRecords: a branch that changes a record of other branches fails the test, wherever it
