@@ -140,10 +140,13 @@ func TestMarshalledFieldsEvolve(t *testing.T) {
 
 func errorOf[C any](_ C, err error) string { return fmt.Sprint(err) }
 
+// errorFor returns the error of the codec for the type of its argument.
+func errorFor[T any](T) string { return errorOf(For[T]()) }
+
 func TestTypesWithoutMarshalling(t *testing.T) {
 	for _, c := range []struct{ got, want, not string }{
-		{errorOf(For[lease]()), "lease.owner has type string, and is not exported", "<nil>"},
-		{errorOf(For[fee]()), "codec.Custom", "<nil>"},
+		{errorFor(lease{owner: "ann"}), "lease.owner has type string, and is not exported", "<nil>"},
+		{errorFor(fee{currency: "EUR"}), "codec.Custom", "<nil>"},
 		{errorOf(For[struct{ Text strings.Builder }]()), "codec.Custom", "export it"},
 		{errorOf(ForKey[netip.Addr]()), "convert it to a string", "export it"},
 		{errorOf(For[map[netip.Addr]int]()), "convert it to a string", "export it"},
