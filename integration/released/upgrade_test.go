@@ -155,8 +155,8 @@ func TestReleasedUpgradeCommand(t *testing.T) {
 }
 
 // TestReleasedBlueGreen runs a blue/green upgrade of everystate from the released program to the
-// current one and back, changing the parallelism each time. The job has session windows, timers and
-// every other kind of state.
+// current one and once more, changing the parallelism each time. The job has session windows, timers and
+// every other kind of state. The way back is refused, because the release can't read today's values.
 func TestReleasedBlueGreen(t *testing.T) {
 	t.Parallel()
 	skipUnlessServed(t)
@@ -165,13 +165,16 @@ func TestReleasedBlueGreen(t *testing.T) {
 	out := filepath.Join(c.Dir, "results")
 	id := c.Submit(slices.Concat(harness.FastRecovery, []string{"-p", "1", old, "--", "--out", out, "--rate", "2"})...)
 	c.AwaitJob(id, "has a checkpoint", harness.HasCheckpoint(1))
-	for _, x := range []struct{ program, parallelism, rate string }{{today, "3", "2"}, {old, "2", "5000"}} {
-		s := c.Must("upgrade", "--blue-green", id, x.program, "-p", x.parallelism, "--", "--out", out, "--rate", x.rate)
+	upgrade := func(parallelism, rate string) {
+		s := c.Must("upgrade", "--blue-green", id, today, "-p", parallelism, "--", "--out", out, "--rate", rate)
 		if !strings.Contains(s.Stderr, "caught up") {
-			t.Errorf("to %s: %v", x.program, s)
+			t.Errorf("to parallelism %s: %v", parallelism, s)
 		}
 		id = s.LastLine()
 	}
+	upgrade("3", "2")
+	harness.CheckError(t, c.Run("upgrade", "--blue-green", id, old, "--", "--out", out), 5, "stored in format 2", "build the program with this release")
+	upgrade("2", "5000")
 	c.AwaitFinished(id)
 	checkResults(t, out)
 }
