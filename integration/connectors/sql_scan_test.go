@@ -300,7 +300,8 @@ func (s *server) testConversions(t *testing.T) {
 	}{
 		{"TIMESTAMP", at, "2025-12-31 23:30:00"},
 		{"TIMESTAMP", &at, "2025-12-31 23:30:00"},
-		{"DATE", at, "2025-12-31"},
+		{"DATE", at, "2026-01-01"},
+		{"DATE", at.UTC(), "2025-12-31"},
 		{"TIME", 90 * time.Minute, refused},
 		{"BIGINT", 90 * time.Minute, "5400000000000"},
 		{"BIGINT", 1.5, others},
