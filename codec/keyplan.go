@@ -194,11 +194,11 @@ func (s *keyStep) decodeFixed(b []byte, q unsafe.Pointer) error {
 		}
 		*(*float64)(q) = f
 	case keyTime:
-		ns := binary.BigEndian.Uint32(b[8:])
-		if ns >= 1e9 {
-			return fmt.Errorf("%w: %d nanoseconds in a key", ErrMalformed, ns)
+		t, err := layout.DecodeTime(int64(binary.BigEndian.Uint64(b)^1<<63), binary.BigEndian.Uint32(b[8:]), nil)
+		if err != nil {
+			return fmt.Errorf("%w in a key", err)
 		}
-		*(*time.Time)(q) = instant(int64(binary.BigEndian.Uint64(b)^1<<63), ns)
+		*(*time.Time)(q) = t
 	}
 	return nil
 }

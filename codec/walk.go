@@ -267,15 +267,6 @@ func fresh(b []byte) []byte {
 // time is encoded as zeros.
 const secondsToYear1 = 62135596800
 
-// instant returns the time sec seconds after year 1. The zero instant is the zero
-// time.Time, so that IsZero and == still hold after decoding.
-func instant(sec int64, ns uint32) time.Time {
-	if sec == 0 && ns == 0 {
-		return time.Time{}
-	}
-	return time.Unix(sec-secondsToYear1, int64(ns)).UTC()
-}
-
 // decoder reads from src. text, if set, is an immutable copy of src; decoded strings are
 // parts of it.
 type decoder struct {
