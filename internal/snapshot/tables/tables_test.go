@@ -204,6 +204,18 @@ func TestSeed(t *testing.T) {
 	assertRefused(t, dir, o, `file "part 3.json": row 1, column "key": the key "ann" is a duplicate of row 1 of "part 1.json"`)
 }
 
+// A time that names its location is read in it, as by an edit.
+func TestTimesWithLocations(t *testing.T) {
+	dir := export(t, bank(t), JSONLines, Selection{})
+	for _, text := range []string{"2026-03-02 00:30:00", "2026-03-02T00:30:00+01:00", "2026-03-01T23:30:00Z", "@1772407800+0"} {
+		bob := strings.Replace(bobRow, "2001-09-09T01:46:40.000000000Z", text+"[Europe/Berlin]", 1)
+		check(t, os.WriteFile(filepath.Join(dir, "bank.account.jsonl"), []byte(annRow+"\n"+bob), 0o666))
+		if got := accountsIn(t, imported(t, dir, Options{}))["bob"].Seen; got.String() != "2026-03-02 00:30:00 +0100 CET" {
+			t.Errorf("%s is imported as %v", text, got)
+		}
+	}
+}
+
 // TestParts checks that no file of a table is skipped because of its name, or because it is a link.
 func TestParts(t *testing.T) {
 	from := bank(t)

@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -180,15 +181,26 @@ func looksEscaped(s string) bool {
 	return ok && string(appendEscaped(nil, b)) == s
 }
 
-func parseStamp(s string) (stamp, bool) {
-	if text, ok := strings.CutPrefix(s, "@"); ok {
-		whole, fraction, _ := strings.Cut(text, "+")
+// located is a stamp whose text names its location.
+type located struct{ stamp }
+
+// parseStamp returns the time in a text as a stamp or a located.
+func parseStamp(text string) (_ any, ok bool) {
+	var s stamp
+	rest, loc := dynamic.CutLocation(text)
+	if number, far := strings.CutPrefix(rest, "@"); far {
+		whole, fraction, _ := strings.Cut(number, "+")
 		seconds, err := strconv.ParseInt(whole, 10, 64)
 		ns, errNs := strconv.ParseUint(fraction, 10, 32)
-		return stamp{time.Unix(seconds, int64(ns)).UTC(), 9}, err == nil && errNs == nil && ns < 1e9
+		s, ok = stamp{time.Unix(seconds, int64(ns)).In(cmp.Or(loc, time.UTC)), 9}, err == nil && errNs == nil && ns < 1e9
+	} else {
+		s.Time, s.digits, ok = dynamic.ParseTime(text)
+		s.digits = (s.digits + 2) / 3 * 3
 	}
-	t, digits, ok := dynamic.ParseTime(s)
-	return stamp{t, (digits + 2) / 3 * 3}, ok
+	if loc != nil {
+		return located{s}, ok
+	}
+	return s, ok
 }
 
 // appendEscaped appends b in the text form that DuckDB uses to cast between BLOB and VARCHAR.
@@ -255,18 +267,19 @@ func (t *table) adapt(l *layout.Type, v any) any {
 		} else if l.Kind != layout.Time && l.Text != millisText {
 			break
 		}
-		x, loc := dynamic.CutLocation(x)
 		if s, ok := parseStamp(x); ok {
-			adapted := t.adapt(l, s)
-			if at, ok := adapted.(time.Time); ok && loc != nil {
-				return at.In(loc)
-			}
-			return adapted
+			return t.adapt(l, s)
 		}
 	case dynamic.Decimal:
 		if l.Kind == layout.String && x.Scale == 0 { // as for other integers
 			return dynamic.Raw{Reason: fmt.Errorf("%v does not fit into %s", x, l.Text)}
 		}
+	case located:
+		adapted := t.adapt(l, stamp{x.UTC(), x.digits})
+		if _, isTime := adapted.(time.Time); isTime {
+			return x.Time
+		}
+		return adapted
 	case stamp:
 		if l.Kind == layout.Pointer || l.Kind == layout.Dated {
 			return v
