@@ -150,6 +150,39 @@ func (c *cluster) startAgainFrom(path string) {
 	c.id = job.ID(s.JobID)
 }
 
+// TestSkipRecordThatCannotBeSent names a record that its codec refuses on the way to another worker.
+func TestSkipRecordThatCannotBeSent(t *testing.T) {
+	type visit struct {
+		N     uint64
+		Hours map[time.Time]int
+	}
+	withJob(t, func(env *weir.Env) error {
+		visits := env.From("in", generator.Range(inputs, weir.Self[uint64], generator.Rate(100)), weir.Parallelism(1)).
+			Map("visit", func(n uint64) visit {
+				if n == bad {
+					return visit{n, map[time.Time]int{time.Unix(0, 0).In(time.FixedZone("", 3600)): 1}}
+				}
+				return visit{N: n}
+			}, weir.Parallelism(1))
+		for to := range 2 { // one of the two consumers is in the other worker
+			visits.Filter(fmt.Sprint("for-", to), func(v visit) bool { return to == 0 || v.N == bad }, weir.Parallelism(1)).
+				Partition(func(visit, int) int { return to }).
+				Map(fmt.Sprint("number-", to), func(v visit) uint64 { return v.N }).To(fmt.Sprint("out-", to), sums{})
+		}
+		return nil
+	}, nil, func(c *cluster) {
+		c.ends(api.StateFailed)
+		p := c.named()
+		if p.Source.Offset != bad || !strings.Contains(c.view().LastFailure.Cause, "t.UTC()") {
+			t.Errorf("named %+v, after %s", p, c.view().LastFailure.Cause)
+		}
+		_, err := c.skip(p.ID)
+		c.must(err)
+		c.startAgain()
+		c.finishesWithout(bad)
+	})
+}
+
 // TestSkip names a record, and skips it under another leader.
 func TestSkip(t *testing.T) {
 	withJob(t, checked(panicsAtBad), nil, func(c *cluster) {

@@ -3,6 +3,8 @@ package exchange
 import (
 	"encoding/binary"
 	"fmt"
+	"reflect"
+	"slices"
 )
 
 // In a careful replay each record has a trace (see package poison). The code that runs for each
@@ -20,6 +22,27 @@ func (s *sender) Trace(trace string) (full bool) {
 	}
 	s.trace = trace
 	return full
+}
+
+// TryEncoding encodes the record v alone, if o encodes records. So a codec that refuses v panics while v is
+// being traced, and not later, with its batch.
+func TryEncoding(o Output, v any) {
+	if s, ok := o.(interface{ tryEncoding(v any) }); ok {
+		s.tryEncoding(v)
+	}
+}
+
+func (s *sender) tryEncoding(v any) {
+	if !s.recodes && !slices.ContainsFunc(s.lanes, func(l lane) bool { return l.remote != nil }) {
+		return
+	}
+	batch := s.edge.newBatch(1)
+	values := valuesOf(batch)
+	values.SetLen(1)
+	if v != nil { // nil is the zero value of an interface with a codec.Custom
+		values.Index(0).Set(reflect.ValueOf(v))
+	}
+	s.encoded = s.edge.typed.encodeValues(s.encoded[:0], batch, 0, 1)
 }
 
 // stamp gives the present trace to the lane's records that have none.

@@ -179,6 +179,11 @@ func (c *careful) around(receiver any, to *instance, out exchange.Output) []any 
 			c.enter(w, to, v)
 			return
 		}
+		if poison.Traced(w.Trace) {
+			c.set(w)
+			exchange.TryEncoding(out, v)
+			c.set(before)
+		}
 		if out.Trace(cmp.Or(w.Trace, inFlush)) {
 			out.Flush()
 		}
