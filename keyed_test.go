@@ -89,3 +89,48 @@ func TestHarnessGivesKeysInUTC(t *testing.T) {
 		t.Errorf("the keys are %q", got)
 	}
 }
+
+// clockPrinter emits whether the wall clock is in UTC.
+type clockPrinter struct{}
+
+func (clockPrinter) Process(c *weir.Ctx[int], _ int, out *weir.Collector[bool]) error {
+	out.Emit(c.ProcessingTime().Location() == time.UTC)
+	return nil
+}
+
+func TestProcessingTimeIsInUTC(t *testing.T) {
+	var got []bool
+	weirtest.Run(t, func(env *weir.Env) error {
+		env.FromSlice("in", []int{1}).KeyBy(weir.Self).Process("clock", func(*weir.Setup) clockPrinter { return clockPrinter{} }).Discard("out")
+		return nil
+	}, weirtest.Capture("out", &got)).Wait()
+	if !slices.Equal(got, []bool{true}) {
+		t.Errorf("in UTC: %v", got)
+	}
+}
+
+// An accumulator never keeps a field that state leaves out, whether records are pre-aggregated or not.
+func TestOmittedFieldOfAccumulator(t *testing.T) {
+	type seen struct {
+		Records, Repeats int
+		Before           bool `weir:"-"`
+	}
+	add := func(s seen, _ time.Time) seen {
+		if s.Before {
+			s.Repeats++
+		}
+		return seen{s.Records + 1, s.Repeats, true}
+	}
+	merge := weir.Merge(func(a, b seen) seen { return seen{Records: a.Records + b.Records, Repeats: a.Repeats + b.Repeats} })
+	for _, opts := range [][]weir.Option{{merge}, {merge, weir.NoPreAggregation}} {
+		var got []seen
+		weirtest.Run(t, func(env *weir.Env) error {
+			env.FromSlice("in", slices.Repeat([]time.Time{localMidnight}, 100)).EventTime(weir.Self, time.Hour).KeyBy(weir.Self).
+				Window(window.Tumbling(time.Hour)).Fold("seen", seen{}, add, func(_ time.Time, _ window.Span, s seen) seen { return s }, opts...).Discard("out")
+			return nil
+		}, weirtest.Capture("out", &got)).Wait()
+		if !slices.Equal(got, []seen{{Records: 100}}) {
+			t.Errorf("with %d options: %+v", len(opts), got)
+		}
+	}
+}

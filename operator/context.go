@@ -115,13 +115,13 @@ func (c *Ctx[K]) DeleteTimerMillis(at int64) {
 // Key returns the key of the current record or timer.
 func (c *Ctx[K]) Key() K { return c.key }
 
-// ProcessingTime returns the wall clock, which is read at most once for each batch. In a timer that
-// the end of the input fires early, it returns the time of that timer.
+// ProcessingTime returns the wall clock in UTC, which is read at most once for each batch. In a timer
+// that the end of the input fires early, it returns the time of that timer.
 func (c *Ctx[K]) ProcessingTime() time.Time {
 	if c.domain == ProcessingTime && c.fired > c.rt.Turn.UnixMilli() {
-		return time.UnixMilli(c.fired)
+		return time.UnixMilli(c.fired).UTC()
 	}
-	return c.rt.Turn
+	return c.rt.Turn.UTC()
 }
 
 // ProcessingTimerAt sets a timer: OnTimer is called for the current key when the wall clock

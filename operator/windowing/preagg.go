@@ -74,6 +74,7 @@ type PreAggregator[K comparable, T, A any] struct {
 	records, partials int // since the ratio was last checked
 	resting           int // records until the table is used again; 0: it is in use
 	rest              int
+	off               bool // see TurnOff
 }
 
 // NewPreAggregator returns a PreAggregator for p; p.Sliced must be true. op is its number
@@ -93,6 +94,10 @@ func NewPreAggregator[K comparable, T, A any](rt *operator.Runtime, op int32, p 
 	}
 	return o
 }
+
+// TurnOff makes each partial have one record. That is for accumulators which the table would keep
+// otherwise than state does.
+func (o *PreAggregator[K, T, A]) TurnOff() { o.off, o.resting = true, math.MaxInt }
 
 // ResumeWatermark implements operator.WatermarkResumer: consumers may have reached the
 // watermark at. The runtime also calls it, after Flush, around each idleness.
@@ -200,7 +205,7 @@ func (o *PreAggregator[K, T, A]) full() {
 
 // Flush implements operator.Flusher.
 func (o *PreAggregator[K, T, A]) Flush() error {
-	if o.resting > maxRest && !o.rt.Careful {
+	if o.resting > maxRest && !o.rt.Careful && !o.off {
 		o.resting = 0
 	}
 	if len(o.buffered) == 0 {
