@@ -11,6 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/weirstream/weir/connectors/internal/pgtypes"
 )
 
 // settings are the defaults for session settings that the address does not contain.
@@ -39,7 +41,7 @@ func newConnector(c *pgx.ConnConfig) connector {
 	connect := func(c pgx.ConnConfig) driver.Connector {
 		return stdlib.GetConnector(c, stdlib.OptionAfterConnect(func(_ context.Context, c *pgx.Conn) error {
 			refuseInexact(c.TypeMap())
-			instantsInUTC(c.TypeMap())
+			pgtypes.Register(c.TypeMap())
 			return nil
 		}))
 	}

@@ -5,9 +5,6 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
-	"time"
-
-	"github.com/jackc/pgx/v5/pgtype"
 )
 
 // The server's range of years. Far beyond it the driver overflows, and would write another time. Go has
@@ -31,10 +28,4 @@ func withEra(v any) any {
 	}
 	year, _ := strconv.Atoi(m[1]) // it has four digits
 	return fmt.Sprintf("%04d%s BC", 1-year, m[2])
-}
-
-// instantsInUTC makes the driver return a timestamptz in UTC instead of the local zone, which may differ
-// from host to host.
-func instantsInUTC(m *pgtype.Map) {
-	m.RegisterType(&pgtype.Type{Name: "timestamptz", OID: pgtype.TimestamptzOID, Codec: &pgtype.TimestamptzCodec{ScanLocation: time.UTC}})
 }

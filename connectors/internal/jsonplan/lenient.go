@@ -29,13 +29,13 @@ func NewLenient(zone *time.Location) *Lenient {
 // Unmarshal decodes b with the library. If l is nil, it accepts what json.Unmarshal accepts.
 func (l *Lenient) Unmarshal(b []byte, v any) error {
 	if l == nil {
-		return json.Unmarshal(b, v, fixedZones)
+		return json.Unmarshal(b, v, FixedZones)
 	}
 	return json.Unmarshal(b, v, l.options)
 }
 
-// fixedZones makes the library read times as ParseTime does.
-var fixedZones = json.WithUnmarshalers(json.UnmarshalFromFunc(func(d *jsontext.Decoder, t *time.Time) error {
+// FixedZones makes the library read times as ParseTime does.
+var FixedZones = json.WithUnmarshalers(json.UnmarshalFromFunc(func(d *jsontext.Decoder, t *time.Time) error {
 	if d.PeekKind() != '"' {
 		return errors.ErrUnsupported
 	}

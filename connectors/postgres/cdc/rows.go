@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/weirstream/weir/connectors/internal/exact"
+	"github.com/weirstream/weir/connectors/internal/pgtypes"
 	"github.com/weirstream/weir/connectors/internal/rowtype"
 	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/stream"
@@ -75,6 +76,7 @@ type target struct {
 // newDecoder refuses a type of the key that would not tell all rows apart.
 func newDecoder(db database, t *table) (*decoder, error) {
 	d, m, types := &decoder{table: t, columns: t.read, keys: len(t.key)}, &t.mapping, pgtype.NewMap()
+	pgtypes.Register(types)
 	if max(1, len(m.key.names)) != len(t.key) {
 		return nil, refuse("its primary key is (%s), which the type %v does not match; give the key a struct with a field for each of these columns, and no other", list(t.key), m.key.of)
 	}

@@ -1,0 +1,67 @@
+package pgtypes
+
+import (
+	"math/big"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgtype"
+)
+
+func newMap() *pgtype.Map {
+	m := pgtype.NewMap()
+	Register(m)
+	return m
+}
+
+func TestInstantsAreInUTC(t *testing.T) {
+	m := newMap()
+	for format, src := range map[int16][]byte{pgtype.TextFormatCode: []byte("2000-01-01 01:00:00+01"), pgtype.BinaryFormatCode: make([]byte, 8)} {
+		var got pgtype.Timestamptz
+		if err := m.Scan(pgtype.TimestamptzOID, format, src, &got); err != nil || got.Time != time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) {
+			t.Errorf("format %d: got %v in %v, %v", format, got.Time, got.Time.Location(), err)
+		}
+	}
+}
+
+// The offset of the host is the one for which the libraries return time.Local.
+func TestNestedTimesAreNotLocal(t *testing.T) {
+	m, at := newMap(), time.Unix(1772407800, 0)
+	text := at.Format("2006-01-02 15:04:05-07:00")
+	var (
+		array    []time.Time
+		span     pgtype.Range[time.Time]
+		document struct{ At time.Time }
+	)
+	for _, c := range []struct {
+		oid  uint32
+		text string
+		into any
+	}{
+		{pgtype.TimestamptzArrayOID, `{"` + text + `"}`, &array},
+		{pgtype.TstzrangeOID, `["` + text + `",)`, &span},
+		{pgtype.JSONBOID, `{"at":"` + at.Format("2006-01-02T15:04:05-07:00") + `"}`, &document},
+	} {
+		if err := m.Scan(c.oid, pgtype.TextFormatCode, []byte(c.text), c.into); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for i, got := range []time.Time{array[0], span.Lower, document.At} {
+		if !got.Equal(at) || got.Location() == time.Local {
+			t.Errorf("time %d is %v in %v", i, got, got.Location())
+		}
+	}
+}
+
+func TestDocumentsUseMethodsOfPointers(t *testing.T) {
+	type document struct {
+		Sum    big.Int
+		ByName map[string]big.Int
+		None   []int
+	}
+	n := *big.NewInt(12)
+	b, err := newMap().Encode(pgtype.JSONBOID, pgtype.TextFormatCode, document{Sum: n, ByName: map[string]big.Int{"a": n}}, nil)
+	if want := `{"Sum":12,"ByName":{"a":12},"None":null}`; err != nil || string(b) != want {
+		t.Errorf("got %s, %v; want %s", b, err, want)
+	}
+}
