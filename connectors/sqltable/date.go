@@ -2,7 +2,6 @@ package sqltable
 
 import (
 	"fmt"
-	"reflect"
 	"slices"
 	"time"
 )
@@ -129,46 +128,10 @@ func dayOf(t time.Time, zone *time.Location) time.Time {
 // beginsDay reports whether t is the first instant of a day in its zone. Some days begin at 1:00.
 func beginsDay(t time.Time) bool { return t.Add(-1).Day() != t.Day() }
 
-// setDays replaces the times in v by their dates. It copies what v shares with other values.
-func setDays(v reflect.Value, zone *dateZone) {
-	switch v.Kind() {
-	case reflect.Struct:
-		if t, ok := reflect.TypeAssert[*time.Time](v.Addr()); ok {
-			*t = zone.dayOf(*t)
-			return
-		}
-		for i := range v.NumField() { // such as sql.NullTime
-			if f := v.Field(i); f.CanSet() {
-				setDays(f, zone)
-			}
-		}
-	case reflect.Pointer:
-		if !v.IsNil() {
-			own := reflect.New(v.Type().Elem())
-			own.Elem().Set(v.Elem())
-			setDays(own.Elem(), zone)
-			v.Set(own)
-		}
-	case reflect.Slice:
-		if v.Len() > 0 {
-			v.Set(reflect.AppendSlice(reflect.MakeSlice(v.Type(), 0, v.Len()), v))
-			for i := range v.Len() {
-				setDays(v.Index(i), zone)
-			}
-		}
-	}
-}
-
-// withDays is setDays for a value that can't be changed.
+// withDays returns v with its times replaced by their dates.
 func withDays(v any, zone *dateZone) any {
-	switch t := v.(type) {
-	case nil:
-		return nil
-	case time.Time:
+	if t, ok := v.(time.Time); ok {
 		return zone.dayOf(t)
 	}
-	own := reflect.New(reflect.TypeOf(v)).Elem()
-	own.Set(reflect.ValueOf(v))
-	setDays(own, zone)
-	return own.Interface()
+	return withTimes(v, zone.dayOf)
 }

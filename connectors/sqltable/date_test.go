@@ -2,9 +2,12 @@ package sqltable
 
 import (
 	"bytes"
+	"reflect"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/stream"
 )
 
@@ -50,5 +53,45 @@ func TestKeysOfChangesAreInstants(t *testing.T) {
 	ChangeSink[time.Time, row](paper{}, "days", Upsert("day")).(*sink[stream.Change[time.Time, row]]).normalize(&upsert)
 	if upsert.Key != local.UTC() {
 		t.Errorf("ChangeSink logs the key %v", upsert.Key)
+	}
+}
+
+// The driver would write the local clock of a time in an array or a range.
+func TestNestedTimesAreGivenInUTC(t *testing.T) {
+	type span struct{ Lower time.Time }
+	at := time.Date(2026, 3, 10, 0, 30, 0, 0, tokyo)
+	utc, day := at.UTC(), time.Date(2026, 3, 9, 0, 0, 0, 0, time.UTC)
+	times := []time.Time{at}
+	for _, c := range []struct {
+		kind     dialect.Kind
+		in, want any
+	}{
+		{0, times, []time.Time{utc}},
+		{0, []*time.Time{&at, nil}, []*time.Time{&utc, nil}},
+		{0, span{at}, span{utc}},
+		{dialect.Date, [1]time.Time{at}, [1]time.Time{day}},
+		{dialect.JSON, span{at}, span{at}},
+	} {
+		col := &column{Column: dialect.Column{Kind: c.kind}, zone: &dateZone{time.UTC, settled}}
+		if got, err := col.given(paper{}, forColumn(col, c.in, false)); err != nil || !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%v is given as %v, %v; want %v", c.in, got, err, c.want)
+		}
+	}
+	if times[0] != at {
+		t.Errorf("the record's slice has changed to %v", times)
+	}
+}
+
+func TestLocalDayAsKeyNeedsZone(t *testing.T) {
+	local := reflect.ValueOf(time.Date(2026, 3, 10, 0, 0, 0, 0, tokyo).UTC())
+	col := &column{Column: dialect.Column{Kind: dialect.Date}, name: "day", key: true}
+	if err := col.checkKeyDate(local); err == nil || !strings.Contains(err.Error(), "sqltable.Zone") {
+		t.Errorf("without a zone: %v", err)
+	}
+	if err := col.checkKeyDate(reflect.ValueOf(time.Date(2026, 3, 10, 0, 0, 0, 0, time.UTC))); err != nil {
+		t.Errorf("a midnight in UTC: %v", err)
+	}
+	if col.zone = (&dateZone{tokyo, settled}); col.checkKeyDate(local) != nil {
+		t.Error("the key is refused in spite of the zone")
 	}
 }

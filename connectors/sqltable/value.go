@@ -108,8 +108,52 @@ func forColumn(c *column, v any, dated bool) any {
 	return v
 }
 
-// given converts v for the driver. Times are converted to UTC: the driver of PostgreSQL would write
-// the local time of v into a column without a zone.
+// setTimes replaces each time in v by the result of f. It copies what v shares with other values.
+func setTimes(v reflect.Value, f func(time.Time) time.Time) {
+	switch v.Kind() {
+	case reflect.Struct:
+		if t, ok := reflect.TypeAssert[*time.Time](v.Addr()); ok {
+			*t = f(*t)
+			return
+		}
+		for i := range v.NumField() { // such as sql.NullTime
+			if field := v.Field(i); field.CanSet() {
+				setTimes(field, f)
+			}
+		}
+	case reflect.Pointer:
+		if !v.IsNil() {
+			own := reflect.New(v.Type().Elem())
+			own.Elem().Set(v.Elem())
+			setTimes(own.Elem(), f)
+			v.Set(own)
+		}
+	case reflect.Slice, reflect.Array:
+		if k := v.Type().Elem().Kind(); v.Len() == 0 || k < reflect.Array || k == reflect.String { // no element has a time
+			return
+		}
+		if v.Kind() == reflect.Slice {
+			v.Set(reflect.AppendSlice(reflect.MakeSlice(v.Type(), 0, v.Len()), v))
+		}
+		for i := range v.Len() {
+			setTimes(v.Index(i), f)
+		}
+	}
+}
+
+// withTimes is setTimes for a value that can't be changed.
+func withTimes(v any, f func(time.Time) time.Time) any {
+	if v == nil {
+		return nil
+	}
+	own := reflect.New(reflect.TypeOf(v)).Elem()
+	own.Set(reflect.ValueOf(v))
+	setTimes(own, f)
+	return own.Interface()
+}
+
+// given converts v for the driver. Times are converted to UTC, also in arrays and ranges: the driver of
+// PostgreSQL would write their local times into a column without a zone.
 func (c *column) given(d Database, v any) (any, error) {
 	if n, ok := v.(sql.Null[time.Duration]); ok && n.Valid { // its method Value returns an int64
 		v = n.V
@@ -121,6 +165,9 @@ func (c *column) given(d Database, v any) (any, error) {
 		}
 		v = t.UTC()
 	} else {
+		if err != nil && c.Kind != dialect.JSON { // a document has the offsets of its times
+			v = withTimes(v, time.Time.UTC)
+		}
 		v = d.Value(v)
 	}
 	if c.Time != nil {

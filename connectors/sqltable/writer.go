@@ -89,7 +89,10 @@ func (w *writer[T]) check(v T) error {
 	for i, f := range w.fields[:min(len(w.fields), len(columns))] {
 		c := &columns[i]
 		if c.Kind == dialect.Date {
-			setDays(f, c.zone)
+			if err := c.checkKeyDate(f); err != nil {
+				return err
+			}
+			setTimes(f, c.zone.dayOf)
 		}
 		if err := c.check(f); err != nil {
 			return err
