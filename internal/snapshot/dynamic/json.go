@@ -46,6 +46,12 @@ func EncodeJSON(s codec.Schema, text []byte, now int64) ([]byte, error) {
 // fromShown is Coerce for the forms in which codec.Schema.Show writes bytes.
 func fromShown(l *layout.Type, v any) any {
 	s, ok := v.(string)
+	if l.Marshalled() {
+		if s, ok = strings.CutPrefix(s, "0x"); !ok {
+			return Raw{Reason: fmt.Errorf("only the program can encode %s as a %s: give the bytes of its method for marshalling in hexadecimal "+
+				"after 0x, as they are shown, or change the value in Go with package savepoint", Quote(v), l.Name)}
+		}
+	}
 	if !ok {
 		return Coerce(l, v)
 	}
@@ -55,12 +61,6 @@ func fromShown(l *layout.Type, v any) any {
 			return Raw{Reason: fmt.Errorf("%s is not base64, in which bytes are written", Quote(s))}
 		}
 		return b
-	}
-	if l.Marshalled() {
-		if s, ok = strings.CutPrefix(s, "0x"); !ok {
-			return Raw{Reason: fmt.Errorf("only the program can encode %s as a %s: give the bytes of its method for marshalling in hexadecimal "+
-				"after 0x, as they are shown, or change the value in Go with package savepoint", Quote(s), l.Name)}
-		}
 	}
 	switch b, err := hex.DecodeString(s); {
 	case err != nil:

@@ -91,8 +91,10 @@ func TestEncodeJSONOfMarshalledValue(t *testing.T) {
 	if got, err := EncodeJSON(c.Schema(), fmt.Appendf(nil, "%q", shown), 0); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("%v is encoded as %x, %v; want %x", shown, got, err, want)
 	}
-	if _, err := EncodeJSON(c.Schema(), []byte(`"1200"`), 0); err == nil || !strings.Contains(err.Error(), "only the program") {
-		t.Errorf("the digits of a number: %v", err)
+	for _, number := range []string{`"1200"`, `1200`} {
+		if _, err := EncodeJSON(c.Schema(), []byte(number), 0); err == nil || !strings.Contains(err.Error(), "after 0x") {
+			t.Errorf("%s: %v", number, err)
+		}
 	}
 }
 
