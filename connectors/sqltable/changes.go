@@ -27,7 +27,7 @@ import (
 // of its left key and then those of its right key. The other columns come from the struct V, which need
 // not have the key, and may be struct{}. The database user also needs DELETE, and SELECT on the key.
 //
-// A time in a key is an instant, so one for a DATE column must be a midnight in UTC. Local days need Zone.
+// A time in a key is an instant, so a DATE column of the key gets its date in UTC. Local days need Zone.
 //
 // At its start the sink warns of constraints, collations and policies that can lose, block or keep rows.
 //

@@ -3,7 +3,6 @@ package sqltable
 import (
 	"bytes"
 	"reflect"
-	"strings"
 	"testing"
 	"time"
 
@@ -79,19 +78,5 @@ func TestNestedTimesAreGivenInUTC(t *testing.T) {
 	}
 	if times[0] != at {
 		t.Errorf("the record's slice has changed to %v", times)
-	}
-}
-
-func TestLocalDayAsKeyNeedsZone(t *testing.T) {
-	local := reflect.ValueOf(time.Date(2026, 3, 10, 0, 0, 0, 0, tokyo).UTC())
-	col := &column{Column: dialect.Column{Kind: dialect.Date}, name: "day", key: true}
-	if err := col.checkKeyDate(local); err == nil || !strings.Contains(err.Error(), "sqltable.Zone") {
-		t.Errorf("without a zone: %v", err)
-	}
-	if err := col.checkKeyDate(reflect.ValueOf(time.Date(2026, 3, 10, 0, 0, 0, 0, time.UTC))); err != nil {
-		t.Errorf("a midnight in UTC: %v", err)
-	}
-	if col.zone = (&dateZone{tokyo, settled}); col.checkKeyDate(local) != nil {
-		t.Error("the key is refused in spite of the zone")
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
-	"reflect"
 	"regexp"
 	"strings"
 	"time"
@@ -42,18 +41,6 @@ func (c *column) checkSpelling(table string, key any) (err error) {
 		return &valueError{c.name, fmt.Errorf("%w, so that different keys can't share a row", err)}
 	}
 	return nil
-}
-
-// checkKeyDate is checkSpelling for a DATE column of a ChangeSink. Its keys are in UTC, so without a zone
-// a local midnight would silently be the day before.
-func (c *column) checkKeyDate(key reflect.Value) error {
-	if !c.key || c.zone != nil {
-		return nil
-	}
-	if plain, _ := driver.DefaultParameterConverter.ConvertValue(key.Interface()); reflect.TypeOf(plain) != timeType {
-		return nil
-	}
-	return c.checkSpelling("", key.Interface())
 }
 
 func (c *column) checkTextSpelling(key string) error {

@@ -89,9 +89,6 @@ func (w *writer[T]) check(v T) error {
 	for i, f := range w.fields[:min(len(w.fields), len(columns))] {
 		c := &columns[i]
 		if c.Kind == dialect.Date {
-			if err := c.checkKeyDate(f); err != nil {
-				return err
-			}
 			setTimes(f, c.zone.dayOf)
 		}
 		if err := c.check(f); err != nil {
