@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math/big"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -293,11 +294,19 @@ func (s *server) testConversions(t *testing.T) {
 	if s.Name != "postgres" {
 		others = "2"
 	}
-	for i, x := range []struct {
+	type conversion struct {
 		column string
 		value  any
 		want   string
-	}{
+	}
+	var nested []conversion
+	if s.Name == "postgres" {
+		nested = []conversion{
+			{"TIMESTAMP[]", []time.Time{at}, `{"2025-12-31 23:30:00"}`},
+			{"JSONB", struct{ N big.Int }{*big.NewInt(12)}, `{"N": 12}`},
+		}
+	}
+	for i, x := range append([]conversion{
 		{"TIMESTAMP", at, "2025-12-31 23:30:00"},
 		{"TIMESTAMP", &at, "2025-12-31 23:30:00"},
 		{"DATE", at, "2026-01-01"},
@@ -313,7 +322,7 @@ func (s *server) testConversions(t *testing.T) {
 		{"DECIMAL(10,2)", 1.239, "1.24"},
 		{"VARCHAR(2)", "abc", refused},
 		{"VARCHAR(2)", "\xff", refused},
-	} {
+	}, nested...) {
 		table := fmt.Sprint("exact", i)
 		s.create(t, table, "id BIGINT, v "+x.column)
 		a := must(startAttempt(t, sqltable.RowSink(d, table, []string{"id", "v"},
