@@ -128,7 +128,7 @@ func (c *column) content(v reflect.Value, array bool) error {
 		}
 		return c.length(len(b))
 	case kind == dialect.JSON && (k == reflect.Struct || k == reflect.Map || k == reflect.Slice):
-		b, err := json.Marshal(v.Interface())
+		b, err := dialect.Document(v.Interface())
 		if err != nil {
 			return err
 		}

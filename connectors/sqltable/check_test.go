@@ -31,3 +31,17 @@ func TestCheckOfConvertedValues(t *testing.T) {
 		}
 	}
 }
+
+// memo has a form in JSON only through a pointer, as a big.Int has.
+type memo struct{ text string }
+
+func (m *memo) MarshalJSON() ([]byte, error) { return json.Marshal(m.text) }
+
+func TestDocumentIsCheckedAsWritten(t *testing.T) {
+	for text, fits := range map[string]bool{"paid": true, "pa\x00id": false} {
+		column := column{Column: dialect.Column{Kind: dialect.JSON, NoEscapedNUL: true}}
+		if err := column.check(reflect.ValueOf(struct{ Memo memo }{memo{text}})); (err == nil) != fits {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}

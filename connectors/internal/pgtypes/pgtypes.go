@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/internal/jsonplan"
 )
 
@@ -26,14 +27,8 @@ func Register(m *pgtype.Map) {
 	}
 	instants := register("timestamptz", pgtype.TimestamptzOID, pgtype.TimestamptzArrayOID, &pgtype.TimestamptzCodec{ScanLocation: time.UTC})
 	register("tstzrange", pgtype.TstzrangeOID, pgtype.TstzrangeArrayOID, &pgtype.RangeCodec{ElementType: instants})
-	register("json", pgtype.JSONOID, pgtype.JSONArrayOID, &pgtype.JSONCodec{Marshal: marshal, Unmarshal: unmarshal})
-	register("jsonb", pgtype.JSONBOID, pgtype.JSONBArrayOID, &pgtype.JSONBCodec{Marshal: marshal, Unmarshal: unmarshal})
-}
-
-// marshal is the driver's default, but also calls methods with a pointer receiver. Without them a
-// big.Int would be written as {}.
-func marshal(v any) ([]byte, error) {
-	return json.Marshal(v, jsonv1.DefaultOptionsV1(), jsonv1.CallMethodsWithLegacySemantics(false))
+	register("json", pgtype.JSONOID, pgtype.JSONArrayOID, &pgtype.JSONCodec{Marshal: dialect.Document, Unmarshal: unmarshal})
+	register("jsonb", pgtype.JSONBOID, pgtype.JSONBArrayOID, &pgtype.JSONBCodec{Marshal: dialect.Document, Unmarshal: unmarshal})
 }
 
 func unmarshal(b []byte, v any) error {
