@@ -95,8 +95,8 @@ func NewPreAggregator[K comparable, T, A any](rt *operator.Runtime, op int32, p 
 	return o
 }
 
-// TurnOff makes each partial have one record. That is for accumulators which the table would keep
-// otherwise than state does.
+// TurnOff makes each partial have one record. It is for accumulators with fields that their codec
+// omits: the table would keep those fields from record to record, and state does not.
 func (o *PreAggregator[K, T, A]) TurnOff() { o.off, o.resting = true, math.MaxInt }
 
 // ResumeWatermark implements operator.WatermarkResumer: consumers may have reached the
