@@ -12,7 +12,7 @@ import (
 )
 
 // TestBinarySize limits the size of a job binary that uses the file source and sink, which include
-// Parquet. The binary has 35 MB. It grows by a fifth if a change forces the linker to keep methods
+// Parquet. The binary has 36 MB. It grows by a fifth if a change forces the linker to keep methods
 // that are never called.
 func TestBinarySize(t *testing.T) {
 	const maxSize = 37e6

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -22,9 +23,16 @@ func newClusterOnTmpfs(t *testing.T) (c *harness.Cluster, shell func(script stri
 	if err := exec.Command("unshare", "--mount", "true").Run(); err != nil {
 		t.Skipf("only root can mount a file system: %v", err)
 	}
+	// During an upgrade the folder has up to four copies of the program: among the objects, beside the
+	// checkpoints of each of the two jobs, and as the upload. The room of a fifth is for the rest.
+	program, err := os.Stat(harness.Trouble(t))
+	if err != nil {
+		t.Fatal(err)
+	}
 	c = harness.NewCluster(t, harness.Layout{JobManagers: 2, TaskManagers: 1, InStorage: true, Late: true})
 	mounts := c.NewProcess("mounts", []string{"--mount", "sh",
-		"-ec", `mkdir "$0"; mount -t tmpfs -o size=100m shared "$0"; echo mounted; exec sleep infinity`, c.Storage()})
+		"-ec", `mkdir "$0"; mount -t tmpfs -o size="$1" shared "$0"; echo mounted; exec sleep infinity`,
+		c.Storage(), fmt.Sprint(5 * program.Size())})
 	mounts.Program = "unshare"
 	mounts.Start(t)
 	t.Cleanup(func() { mounts.Kill(t) })
