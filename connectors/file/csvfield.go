@@ -354,7 +354,7 @@ func (f *csvField) appendTo(dst []byte, r csvRecord, comma byte) (_ []byte, ok b
 			dst = strconv.AppendFloat(dst, x, 'G', -1, 64)
 		}
 	case csvTime:
-		text, err := (*time.Time)(p).AppendText(dst)
+		text, err := jsonplan.ForRFC3339(*(*time.Time)(p)).AppendText(dst)
 		return text, err == nil
 	default:
 		return dst, false

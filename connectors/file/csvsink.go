@@ -8,11 +8,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/jszwec/csvutil"
 
+	"github.com/weirstream/weir/connectors/internal/jsonplan"
 	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/operator"
 )
@@ -54,8 +56,7 @@ func newCSVEncoder[T any](comma rune) *csvEncoder[T] {
 	e := &csvEncoder[T]{}
 	e.w = csv.NewWriter(&e.line)
 	e.w.Comma = comma
-	e.library = csvutil.NewEncoder(e.w)
-	e.library.AutoHeader = false
+	e.library = newLibraryEncoder(e.w)
 	fields := csvFieldsOf[T](csvMarshalers)
 	if slices.Contains(separators, comma) && !slices.ContainsFunc(fields, func(f csvField) bool { return f.kind == csvCustom }) {
 		e.fields = fields
@@ -63,10 +64,23 @@ func newCSVEncoder[T any](comma rune) *csvEncoder[T] {
 	return e
 }
 
+// newLibraryEncoder returns an encoder that writes no header, and times as the fast path does.
+func newLibraryEncoder(w csvutil.Writer) *csvutil.Encoder {
+	e := csvutil.NewEncoder(w)
+	e.AutoHeader = false
+	text := func(t time.Time) ([]byte, error) { return jsonplan.ForRFC3339(t).MarshalText() }
+	e.WithMarshalers(csvutil.NewMarshalers(csvutil.MarshalFunc(text), csvutil.MarshalFunc(func(t *time.Time) ([]byte, error) {
+		if t == nil {
+			return nil, nil
+		}
+		return text(*t)
+	})))
+	return e
+}
+
 // escapeFormulas applies the option EscapeFormulas.
 func (e *csvEncoder[T]) escapeFormulas() {
-	e.library = csvutil.NewEncoder(csvRowWriter{e.w, true})
-	e.library.AutoHeader = false
+	e.library = newLibraryEncoder(csvRowWriter{e.w, true})
 	for i := range e.fields {
 		e.fields[i].noFormula = true
 	}

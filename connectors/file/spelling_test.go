@@ -286,3 +286,20 @@ func TestOffsetsAreFixedZones(t *testing.T) {
 		}
 	}
 }
+
+// TestOffsetWithSecondsInCSV writes the zero time with the offset that Berlin has for it.
+func TestOffsetWithSecondsInCSV(t *testing.T) {
+	type row struct {
+		At          time.Time
+		Maybe, None *time.Time
+	}
+	at := time.Time{}.In(time.FixedZone("LMT", 3208))
+	fast, library := newCSVEncoder[row](','), newCSVEncoder[row](',')
+	library.fields = nil
+	for name, e := range map[string]*csvEncoder[row]{"fast path": fast, "library": library} {
+		got, err := e.appendRow(nil, row{At: at, Maybe: &at})
+		if want := "0001-01-01T00:00:00Z,0001-01-01T00:00:00Z,\n"; err != nil || string(got) != want {
+			t.Errorf("%s: got %q, %v; want %q", name, got, err, want)
+		}
+	}
+}

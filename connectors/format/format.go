@@ -190,7 +190,7 @@ func (f jsonFormat[T]) Append(dst []byte, v T) ([]byte, error) {
 	if b := f.plan.Append(dst, v); b != nil {
 		return b, nil
 	}
-	b, err := json.Marshal(v)
+	b, err := json.Marshal(v, jsonplan.ExactTimes)
 	if err != nil {
 		return dst, userdata.ForProgram(fmt.Errorf("write %v as JSON: %w", reflect.TypeFor[T](), userdata.Of(err)))
 	}

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/sr"
 	"github.com/twmb/franz-go/pkg/sr/srfake"
@@ -115,6 +116,26 @@ func TestProtoRegistry(t *testing.T) {
 	} {
 		if err == nil || !strings.Contains(err.Error(), what) {
 			t.Errorf("%v; want an error with %q", err, what)
+		}
+	}
+}
+
+// TestOffsetWithSeconds writes the zero time with the offset that Berlin has for it.
+func TestOffsetWithSeconds(t *testing.T) {
+	type record struct {
+		At, Whole time.Time
+		Any       any
+		Keys      map[time.Time]*time.Time
+	}
+	at := time.Time{}.In(time.FixedZone("LMT", 3208))
+	const zero = `"0001-01-01T00:00:00Z"`
+	for want, r := range map[string]record{
+		`{"At":` + zero + `,"Whole":"0001-01-01T01:00:00+01:00","Any":null,"Keys":{}}`:           {At: at, Whole: at.In(time.FixedZone("", 3600))},
+		`{"At":` + zero + `,"Whole":` + zero + `,"Any":` + zero + `,"Keys":{}}`:                  {Any: at},
+		`{"At":` + zero + `,"Whole":` + zero + `,"Any":null,"Keys":{` + zero + `:` + zero + `}}`: {Keys: map[time.Time]*time.Time{at: &at}},
+	} {
+		if got, err := format.JSON[record]().Append(nil, r); err != nil || string(got) != want {
+			t.Errorf("got %s, %v; want %s", got, err, want)
 		}
 	}
 }

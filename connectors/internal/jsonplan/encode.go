@@ -96,7 +96,7 @@ func write(b []byte, n *node, p unsafe.Pointer, depth int) []byte {
 	case kindText:
 		return writeText(b, n.addr(p))
 	}
-	text, err := json.Marshal(n.addr(p))
+	text, err := json.Marshal(n.addr(p), ExactTimes)
 	if err != nil || len(text) > libraryDepth && bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > libraryDepth-maxDepth {
 		return nil // the value may be too deep in its place
 	}

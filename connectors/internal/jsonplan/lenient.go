@@ -34,33 +34,6 @@ func (l *Lenient) Unmarshal(b []byte, v any) error {
 	return json.Unmarshal(b, v, l.options)
 }
 
-// FixedZones makes the library read times as ParseTime does.
-var FixedZones = json.WithUnmarshalers(json.UnmarshalFromFunc(func(d *jsontext.Decoder, t *time.Time) error {
-	if d.PeekKind() != '"' {
-		return errors.ErrUnsupported
-	}
-	parsed, ok := strictTime(peekText(d))
-	if !ok {
-		return errors.ErrUnsupported
-	}
-	*t = parsed
-	return d.SkipValue()
-}))
-
-// strictTime reads the text of a time in the strict form of RFC 3339.
-func strictTime(text []byte) (time.Time, bool) {
-	var room [len(`"`+time.RFC3339Nano+`"`) + padding]byte
-	n := len(text) + 2
-	if n+padding > len(room) {
-		return time.Time{}, false
-	}
-	room[0], room[n-1] = '"', '"'
-	copy(room[1:], text)
-	s := scanner{in: room[:n+padding], bad: n + 1}
-	t, end := s.time(0)
-	return t, end == n
-}
-
 // unmarshalValue reads a time or an integer. It leaves other values to the library, and so the
 // errors. The library calls it with a pointer to each value.
 func (l *Lenient) unmarshalValue(d *jsontext.Decoder, target any) error {
@@ -68,7 +41,9 @@ func (l *Lenient) unmarshalValue(d *jsontext.Decoder, target any) error {
 	ok := false
 	switch t := v.Type(); {
 	case t == reflect.TypeFor[time.Time]() && d.PeekKind() == '"':
-		*target.(*time.Time), ok = l.time(peekText(d))
+		if *target.(*time.Time), ok = l.time(peekText(d)); !ok {
+			return unmarshalTime(d, target.(*time.Time))
+		}
 	case (v.CanInt() || v.CanUint()) && t != reflect.TypeFor[time.Duration]() && !reading.custom(t):
 		quoted, _ := json.GetOption(d.Options(), json.StringifyNumbers)
 		if kind := d.PeekKind(); kind == '0' && !quoted || kind == '"' && quoted {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
+	"errors"
 	"flag"
 	"fmt"
 	"math"
@@ -123,11 +124,13 @@ func TestTimesIgnoreTheLocalZone(t *testing.T) {
 		}
 	}
 	const text = "2026-03-02T00:30:00+01:00"
-	var library time.Time
-	err := (*Lenient)(nil).Unmarshal([]byte(`"`+text+`"`), &library)
-	planned, _ := strictTime([]byte(text))
+	const fine = `"2026-03-02T00:30:00.000000000000+01:00"` // only the library reads so many digits
+	var library, strict, lenient time.Time
+	err := errors.Join((*Lenient)(nil).Unmarshal([]byte(`"`+text+`"`), &library),
+		(*Lenient)(nil).Unmarshal([]byte(fine), &strict), NewLenient(time.UTC).Unmarshal([]byte(fine), &lenient))
+	planned, _ := NewLenient(time.UTC).time([]byte(text))
 	parsed, _ := ParseTime([]byte(text))
-	for _, got := range []time.Time{library, planned, parsed} {
+	for _, got := range []time.Time{library, strict, lenient, planned, parsed} {
 		if err != nil || got.String() != "2026-03-02 00:30:00 +0100 +0100" {
 			t.Errorf("got %v, %v", got, err)
 		}

@@ -1,6 +1,11 @@
 package jsonplan
 
-import "time"
+import (
+	"encoding/json/jsontext"
+	"encoding/json/v2"
+	"errors"
+	"time"
+)
 
 const (
 	secondsPerDay = 24 * 60 * 60
@@ -64,9 +69,39 @@ func ParseTime(text []byte) (t time.Time, err error) {
 	if err := t.UnmarshalText(text); err != nil {
 		return time.Time{}, err
 	}
-	_, offset := t.Zone()
-	return t.In(fixedZone(offset)), nil
+	return inFixedZone(t), nil
 }
+
+func inFixedZone(t time.Time) time.Time {
+	_, offset := t.Zone()
+	return t.In(fixedZone(offset))
+}
+
+// FixedZones makes the library read times as ParseTime does.
+var FixedZones = json.WithUnmarshalers(json.UnmarshalFromFunc(unmarshalTime))
+
+func unmarshalTime(d *jsontext.Decoder, t *time.Time) error {
+	err := json.UnmarshalDecode(d, t, json.WithUnmarshalers(nil))
+	*t = inFixedZone(*t)
+	return err
+}
+
+// ForRFC3339 returns t in UTC if its offset has seconds, as those of most zones had before 1900. The
+// library would cut them off and so write another instant, also for a zero time that In has moved.
+func ForRFC3339(t time.Time) time.Time {
+	if _, offset := t.Zone(); offset%60 != 0 {
+		return t.UTC()
+	}
+	return t
+}
+
+// ExactTimes makes the library apply ForRFC3339.
+var ExactTimes = json.WithMarshalers(json.MarshalToFunc(func(e *jsontext.Encoder, t time.Time) error {
+	if exact := ForRFC3339(t); exact != t {
+		return json.MarshalEncode(e, exact)
+	}
+	return errors.ErrUnsupported
+}))
 
 // days returns the number of days since 1970. The month may be 13. It counts years from March, so
 // that the leap day is the last.

@@ -31,7 +31,8 @@ func TestNestedTimesAreNotLocal(t *testing.T) {
 	var (
 		array    []time.Time
 		span     pgtype.Range[time.Time]
-		document struct{ At time.Time }
+		spans    pgtype.Multirange[pgtype.Range[time.Time]]
+		document struct{ At, Fine time.Time }
 	)
 	for _, c := range []struct {
 		oid  uint32
@@ -40,13 +41,14 @@ func TestNestedTimesAreNotLocal(t *testing.T) {
 	}{
 		{pgtype.TimestamptzArrayOID, `{"` + text + `"}`, &array},
 		{pgtype.TstzrangeOID, `["` + text + `",)`, &span},
-		{pgtype.JSONBOID, `{"at":"` + at.Format("2006-01-02T15:04:05-07:00") + `"}`, &document},
+		{pgtype.TstzmultirangeOID, `{["` + text + `",)}`, &spans},
+		{pgtype.JSONBOID, at.Format(`{"at":"2006-01-02T15:04:05-07:00","fine":"2006-01-02T15:04:05`) + ".000000000000" + at.Format(`-07:00"}`), &document},
 	} {
 		if err := m.Scan(c.oid, pgtype.TextFormatCode, []byte(c.text), c.into); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for i, got := range []time.Time{array[0], span.Lower, document.At} {
+	for i, got := range []time.Time{array[0], span.Lower, spans[0].Lower, document.At, document.Fine} {
 		if !got.Equal(at) || got.Location() == time.Local {
 			t.Errorf("time %d is %v in %v", i, got, got.Location())
 		}
