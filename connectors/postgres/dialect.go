@@ -117,12 +117,12 @@ func quoted(table string) string { return pgx.Identifier(strings.Split(table, ".
 
 func (d database) Columns(ctx context.Context, db *sql.DB, table string, names []string) ([]dialect.Column, error) {
 	// A domain is described by its base type, and an array by its elements.
-	rows, err := db.QueryContext(ctx, `SELECT a.attname, a.atttypid::bigint, COALESCE(e.typname, b.typname), e.oid IS NOT NULL,
+	rows, err := db.QueryContext(ctx, `SELECT a.attname, a.atttypid::bigint, COALESCE(eb.typname, e.typname, b.typname), e.oid IS NOT NULL,
 			GREATEST(a.atttypmod, t.typtypmod), current_setting('client_encoding') = 'UTF8' AND current_setting('server_encoding') <> 'SQL_ASCII',
 			a.attnotnull AND c.relkind = 'r' AND NOT c.relhasrules AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal)
 		FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid JOIN pg_type t ON t.oid = a.atttypid
 			JOIN pg_type b ON b.oid = CASE WHEN t.typtype = 'd' THEN t.typbasetype ELSE t.oid END
-			LEFT JOIN pg_type e ON e.typarray = b.oid
+			LEFT JOIN pg_type e ON e.typarray = b.oid LEFT JOIN pg_type eb ON eb.oid = e.typbasetype
 		WHERE a.attrelid = to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped`, quoted(table))
 	if err != nil {
 		return nil, err
@@ -189,8 +189,10 @@ func describe(c *dialect.Column, typeName string, modifier int64) {
 		c.LastYear, c.Time = lastYearOfTimestamps, withEra
 	case "date":
 		c.Kind, c.Time = dialect.Date, withEra
+	case "daterange", "datemultirange":
+		c.Kind = dialect.Date
 	case "json", "jsonb":
-		c.Kind, c.NoEscapedNUL = dialect.JSON, typeName == "jsonb"
+		c.Kind, c.JSONB = dialect.JSON, typeName == "jsonb"
 	case "uuid":
 		c.Kind = dialect.UUID
 	}

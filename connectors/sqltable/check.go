@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"math"
@@ -127,7 +128,7 @@ func (c *column) content(v reflect.Value, array bool) error {
 			return fmt.Errorf("%d bytes are not a UUID; use a pointer for NULL", len(b))
 		}
 		return c.length(len(b))
-	case kind == dialect.JSON && (k == reflect.Struct || k == reflect.Map || k == reflect.Slice):
+	case kind == dialect.JSON && (k == reflect.Struct || k == reflect.Map || k == reflect.Slice || k == reflect.Array):
 		b, err := dialect.Document(v.Interface())
 		if err != nil {
 			return err
@@ -202,7 +203,11 @@ func (c *column) document(b []byte) error {
 	if !json.Valid(b) {
 		return errors.New("the text is not JSON")
 	}
-	for rest := b; c.NoEscapedNUL; {
+	// Unlike json.Valid, IsValid checks the characters.
+	if c.JSONB && c.UTF8 && !jsontext.Value(b).IsValid(jsontext.AllowDuplicateNames(true)) {
+		return errors.New("the JSON has invalid UTF-8 or half of a surrogate pair, which jsonb can't store")
+	}
+	for rest := b; c.JSONB; {
 		i := bytes.IndexByte(rest, '\\')
 		if i < 0 {
 			break

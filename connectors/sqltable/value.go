@@ -128,6 +128,10 @@ func setTimes(v reflect.Value, f func(time.Time) time.Time) {
 			setTimes(own.Elem(), f)
 			v.Set(own)
 		}
+	case reflect.Interface:
+		if !v.IsNil() {
+			v.Set(reflect.ValueOf(withTimes(v.Interface(), f)))
+		}
 	case reflect.Slice, reflect.Array:
 		if k := v.Type().Elem().Kind(); v.Len() == 0 || k < reflect.Array || k == reflect.String { // no element has a time
 			return

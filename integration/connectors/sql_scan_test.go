@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/weirstream/weir/connectors/sqltable"
 	"github.com/weirstream/weir/integration/servers"
@@ -301,7 +302,15 @@ func (s *server) testConversions(t *testing.T) {
 	}
 	var nested []conversion
 	if s.Name == "postgres" {
+		s.exec(t, "DROP DOMAIN IF EXISTS exact_day CASCADE")
+		s.exec(t, "CREATE DOMAIN exact_day AS DATE")
+		days := pgtype.Range[time.Time]{Lower: at, Upper: at.AddDate(0, 0, 3), LowerType: pgtype.Inclusive, UpperType: pgtype.Exclusive, Valid: true}
 		nested = []conversion{
+			{"DATERANGE", days, "[2026-01-01,2026-01-04)"},
+			{"DATEMULTIRANGE", pgtype.Multirange[pgtype.Range[time.Time]]{days}, "{[2026-01-01,2026-01-04)}"},
+			{"exact_day[]", []time.Time{at}, "{2026-01-01}"},
+			{"TIMESTAMP[]", []any{at, nil}, `{"2025-12-31 23:30:00",NULL}`},
+			{"JSONB", []time.Time{at.In(time.FixedZone("LMT", 3208))}, `["2025-12-31T23:30:00Z"]`},
 			{"TIMESTAMP[]", []time.Time{at}, `{"2025-12-31 23:30:00"}`},
 			{"JSONB", struct{ N big.Int }{*big.NewInt(12)}, `{"N": 12}`},
 		}

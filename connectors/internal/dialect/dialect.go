@@ -102,13 +102,13 @@ type Column struct {
 
 	UTF8  bool // texts must be valid UTF-8
 	NoNUL bool // texts can't contain U+0000
-	// NoEscapedNUL is set if JSON can't contain \u0000.
-	NoEscapedNUL bool
-	BMP          bool  // texts can't contain characters above U+FFFF
-	Characters   int64 // maximum length of a text, without trailing spaces
-	Bytes        int64 // maximum length in bytes
-	Blanks       bool  // shorter texts are stored with spaces up to Characters
-	Padded       int   // shorter values are stored with zero bytes up to this length
+	// JSONB is set if the server decodes the escapes of JSON, and so refuses \u0000 and lone surrogates.
+	JSONB      bool
+	BMP        bool  // texts can't contain characters above U+FFFF
+	Characters int64 // maximum length of a text, without trailing spaces
+	Bytes      int64 // maximum length in bytes
+	Blanks     bool  // shorter texts are stored with spaces up to Characters
+	Padded     int   // shorter values are stored with zero bytes up to this length
 
 	Bits     int // of an Integer
 	Unsigned bool
