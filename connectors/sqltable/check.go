@@ -200,12 +200,12 @@ func (c *column) text(s string, kind dialect.Kind) error {
 }
 
 func (c *column) document(b []byte) error {
-	if !json.Valid(b) {
+	checksCharacters := c.JSONB && c.UTF8
+	if !jsontext.Value(b).IsValid(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(!checksCharacters)) {
+		if json.Valid(b) { // it checks only the syntax
+			return errors.New("the JSON has invalid UTF-8 or half of a surrogate pair, which jsonb can't store")
+		}
 		return errors.New("the text is not JSON")
-	}
-	// Unlike json.Valid, IsValid checks the characters.
-	if c.JSONB && c.UTF8 && !jsontext.Value(b).IsValid(jsontext.AllowDuplicateNames(true)) {
-		return errors.New("the JSON has invalid UTF-8 or half of a surrogate pair, which jsonb can't store")
 	}
 	for rest := b; c.JSONB; {
 		i := bytes.IndexByte(rest, '\\')
