@@ -62,8 +62,9 @@ func FenceTable(name string) SinkOption {
 // Without it, a time has the date of its own location. The times in the key of a change are in UTC,
 // so local days as keys need this option.
 //
-// The zone applies to all DATE columns of the sink that ZoneOf does not name. A DATE from a source is a
-// midnight in UTC, and becomes the day before in a zone to the west. The sink warns of such a column.
+// The zone applies to all DATE columns of the sink that ZoneOf does not name, including arrays and
+// ranges of dates. A DATE from a source is a midnight in UTC, and becomes the day before in a zone to
+// the west. The sink warns of such a column.
 func Zone(zone *time.Location) SinkOption {
 	return sinkOption(func(c *sinkConfig) { c.zone = zone })
 }

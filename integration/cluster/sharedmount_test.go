@@ -24,7 +24,7 @@ func newClusterOnTmpfs(t *testing.T) (c *harness.Cluster, shell func(script stri
 		t.Skipf("only root can mount a file system: %v", err)
 	}
 	// During an upgrade the folder has up to four copies of the program: among the objects, beside the
-	// checkpoints of each of the two jobs, and as the upload. The room of a fifth is for the rest.
+	// checkpoints of each of the two jobs, and as the upload. One more leaves room for other files.
 	program, err := os.Stat(harness.Trouble(t))
 	if err != nil {
 		t.Fatal(err)

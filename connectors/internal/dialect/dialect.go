@@ -96,7 +96,7 @@ const (
 
 // Column describes what a column is certain to refuse. Zero values mean that nothing is known.
 type Column struct {
-	Kind    Kind // of the elements, for an array
+	Kind    Kind // of the elements, for an array or a range of dates
 	Array   bool
 	NotNull bool // NULL is refused, and no trigger can replace it
 

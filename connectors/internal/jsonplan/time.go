@@ -81,13 +81,14 @@ func inFixedZone(t time.Time) time.Time {
 var FixedZones = json.WithUnmarshalers(json.UnmarshalFromFunc(unmarshalTime))
 
 func unmarshalTime(d *jsontext.Decoder, t *time.Time) error {
-	err := json.UnmarshalDecode(d, t, json.WithUnmarshalers(nil))
+	err := json.UnmarshalDecode(d, t, json.WithUnmarshalers(nil)) // or it would call this function again
 	*t = inFixedZone(*t)
 	return err
 }
 
-// ForRFC3339 returns t in UTC if its offset has seconds, as those of most zones had before 1900. The
-// library would cut them off and so write another instant, also for a zero time that In has moved.
+// ForRFC3339 returns t in UTC if its offset is not a whole number of minutes. The library would
+// truncate the offset, and so write another instant. Most zones have such an offset for early dates,
+// including the zero time.
 func ForRFC3339(t time.Time) time.Time {
 	if _, offset := t.Zone(); offset%60 != 0 {
 		return t.UTC()
